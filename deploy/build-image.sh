@@ -16,11 +16,10 @@ if [ -n "${DEPLOY_BINARY:-}" ]; then
   binary=$DEPLOY_BINARY
 else
   require cargo cc make
-  # With --target, the flag stays away from build scripts and procedural macros, which it breaks. An
-  # image needs function names in a panic's backtrace, but not the lines.
+  # With --target, the flag stays away from build scripts and procedural macros, which it breaks.
   triple="$(uname -m)-unknown-linux-gnu"
-  RUSTFLAGS="-C target-feature=+crt-static" CARGO_PROFILE_RELEASE_DEBUG=0 CARGO_PROFILE_RELEASE_STRIP=debuginfo \
-    OPENSSL_STATIC=1 cargo build --quiet --locked --release --package ottla --target "$triple" \
+  RUSTFLAGS="-C target-feature=+crt-static" OPENSSL_STATIC=1 \
+    cargo build --quiet --locked --release --package ottla --target "$triple" \
     --manifest-path "$root/Cargo.toml" >&2
   binary="${CARGO_TARGET_DIR:-$root/target}/$triple/release/ottla"
 fi

@@ -202,6 +202,10 @@ pub struct RecordWalk<R> {
     record_limit: u64,
 }
 
+#[expect(
+    clippy::inline_always,
+    reason = "a call for each varint costs more than the rest of a small record"
+)]
 impl<R: BufRead> RecordWalk<R> {
     /// Starts before the first record; `input` yields the batch's records, opened.
     pub fn new(input: R, header: &BatchHeader, deltas: Deltas) -> Self {
@@ -305,7 +309,7 @@ impl<R: BufRead> RecordWalk<R> {
 
     /// Skips a nullable field after its length; where it lies behind the record's length, `None` for
     /// null.
-    #[inline]
+    #[inline(always)]
     fn sized(&mut self, at_most: u64, taken: &mut u64) -> Result<Option<Span>, WalkError> {
         match self.length(-1, at_most as i64, taken)? {
             -1 => Ok(None),
@@ -317,7 +321,7 @@ impl<R: BufRead> RecordWalk<R> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn length(&mut self, at_least: i64, at_most: i64, taken: &mut u64) -> Result<i64, WalkError> {
         let length = i64::from(self.varint(taken)?);
         if (at_least..=at_most).contains(&length) {
@@ -327,19 +331,19 @@ impl<R: BufRead> RecordWalk<R> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn varint(&mut self, taken: &mut u64) -> Result<i32, WalkError> {
         let raw = self.unsigned_varint(32, taken)? as u32;
         Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
     }
 
-    #[inline]
+    #[inline(always)]
     fn varlong(&mut self, taken: &mut u64) -> Result<i64, WalkError> {
         let raw = self.unsigned_varint(64, taken)?;
         Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
     }
 
-    #[inline]
+    #[inline(always)]
     fn unsigned_varint(&mut self, bits: u32, taken: &mut u64) -> Result<u64, WalkError> {
         // Nearly all have one or two bytes, and lie in the buffer.
         let (value, bytes) = match *self.input.fill_buf()? {
@@ -377,7 +381,7 @@ impl<R: BufRead> RecordWalk<R> {
     }
 
     /// Moves on by bytes that are in the buffer.
-    #[inline]
+    #[inline(always)]
     fn consume(&mut self, bytes: usize) {
         if let Some(kept) = &mut self.kept
             && let Ok(there) = self.input.fill_buf()
@@ -388,7 +392,7 @@ impl<R: BufRead> RecordWalk<R> {
         self.input.consume(bytes);
     }
 
-    #[inline]
+    #[inline(always)]
     fn skip(&mut self, mut bytes: u64, taken: &mut u64) -> Result<(), WalkError> {
         *taken += bytes;
         while bytes > 0 {
@@ -401,6 +405,15 @@ impl<R: BufRead> RecordWalk<R> {
             bytes -= step as u64;
         }
         Ok(())
+    }
+}
+
+impl<'a> RecordWalk<&'a [u8]> {
+    /// [`RecordWalk::next_record`] with the record's bytes, where they lie.
+    pub fn next_in_place(&mut self) -> Result<Option<(RecordView, &'a [u8])>, WalkError> {
+        let before = self.input;
+        let record = self.next_record()?;
+        Ok(record.map(|record| (record, &before[..before.len() - self.input.len()])))
     }
 }
 
