@@ -19,7 +19,7 @@ use crate::{error::StorageError, log::Log, metric_names};
 
 /// Is told when a flush that began after its request has ended.
 pub trait FlushListener: Send + Sync {
-    /// `result` is the log's durable offset. Called on a flush thread, without any lock held: be short,
+    /// `result` is the log's durable offset. Called on the thread that flushed, without any lock held: be short,
     /// other logs wait. After a truncation the offset may be lower than what was appended.
     fn flushed(&self, result: Result<Offset, FlushFailed>);
 }
@@ -51,6 +51,8 @@ struct State {
     /// Logs with a flush to begin, in the order of their requests.
     queue: VecDeque<LogKey>,
     logs: HashMap<LogKey, Requests>,
+    /// How many more flushes may run now, on whatever threads.
+    free: usize,
     shut_down: bool,
 }
 
@@ -84,7 +86,10 @@ impl Flusher {
     pub fn new(threads: usize) -> io::Result<Self> {
         let flusher = Self {
             shared: Arc::new(Shared {
-                state: Mutex::default(),
+                state: Mutex::new(State {
+                    free: threads.max(1),
+                    ..State::default()
+                }),
                 wake: Condvar::new(),
             }),
             threads: Mutex::default(),
@@ -131,6 +136,30 @@ impl Flusher {
         }
     }
 
+    /// As [`Flusher::request`], for a thread that has nothing else to do: where the flush could begin at once, the caller runs it
+    /// itself, and no other thread has to wake.
+    pub fn run_or_request(&self, log: Arc<Log>, done: Arc<dyn FlushListener>) {
+        let key = LogKey(Arc::as_ptr(&log) as usize);
+        let mut state = self.shared.state.lock();
+        if state.shut_down || state.free <= state.queue.len() || state.logs.contains_key(&key) {
+            drop(state);
+            return self.request(log, done);
+        }
+        let requests = Requests {
+            log,
+            listeners: vec![done],
+            running: false,
+        };
+        state.logs.insert(key, requests);
+        let turn = state.begin(key);
+        drop(state);
+        metrics::counter!(metric_names::FLUSH_REQUESTS_TOTAL).increment(1);
+        self.shared.flush(turn);
+        if !self.shared.state.lock().queue.is_empty() {
+            self.shared.wake.notify_one();
+        }
+    }
+
     /// Runs what was requested before, ends the threads, and answers later requests with
     /// [`FlushFailed::ShutDown`].
     pub fn shutdown(&self) {
@@ -151,36 +180,50 @@ impl Drop for Flusher {
     }
 }
 
+impl State {
+    fn begin(&mut self, key: LogKey) -> Turn {
+        self.free -= 1;
+        let requests = self.logs.get_mut(&key).expect("a queued log has requests");
+        requests.running = true;
+        Turn {
+            key,
+            log: Arc::clone(&requests.log),
+            listeners: std::mem::take(&mut requests.listeners),
+        }
+    }
+}
+
 impl Shared {
     fn run(&self) {
-        while let Some(Turn { key, log, listeners }) = self.next() {
-            let began = Instant::now();
-            let result = log.flush().map_err(|error| FlushFailed::Storage(Arc::new(error)));
-            metrics::histogram!(metric_names::FLUSH_SECONDS).record(began.elapsed());
-            metrics::counter!(metric_names::FLUSHES_TOTAL).increment(1);
-            if result.is_err() {
-                metrics::counter!(metric_names::FLUSH_FAILURES_TOTAL).increment(1);
-            }
-            // Before the listeners run: what they append and request goes into the next flush at once.
-            self.ended(key);
-            for listener in listeners {
-                listener.flushed(result.clone());
-            }
+        while let Some(turn) = self.next() {
+            self.flush(turn);
         }
+    }
+
+    fn flush(&self, Turn { key, log, listeners }: Turn) {
+        let began = Instant::now();
+        let result = log.flush().map_err(|error| FlushFailed::Storage(Arc::new(error)));
+        metrics::histogram!(metric_names::FLUSH_SECONDS).record(began.elapsed());
+        metrics::counter!(metric_names::FLUSHES_TOTAL).increment(1);
+        if result.is_err() {
+            metrics::counter!(metric_names::FLUSH_FAILURES_TOTAL).increment(1);
+        }
+        // Before the listeners run: what they append and request goes into the next flush at once.
+        self.ended(key);
+        for listener in listeners {
+            listener.flushed(result.clone());
+        }
+        self.state.lock().free += 1;
     }
 
     /// Waits for a log to flush; `None` when there is none left after the shutdown.
     fn next(&self) -> Option<Turn> {
         let mut state = self.state.lock();
         loop {
-            if let Some(key) = state.queue.pop_front() {
-                let requests = state.logs.get_mut(&key).expect("a queued log has requests");
-                requests.running = true;
-                return Some(Turn {
-                    key,
-                    log: Arc::clone(&requests.log),
-                    listeners: std::mem::take(&mut requests.listeners),
-                });
+            if state.free > 0
+                && let Some(key) = state.queue.pop_front()
+            {
+                return Some(state.begin(key));
             }
             // A flush that runs elsewhere may still queue its log again.
             if state.shut_down && state.logs.is_empty() {

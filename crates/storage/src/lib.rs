@@ -63,6 +63,7 @@ mod log_config;
 pub mod manager;
 pub mod meta_properties;
 pub mod metric_names;
+mod paced_file;
 pub mod partition_metadata;
 pub mod producer_snapshot;
 pub mod producers;
@@ -78,14 +79,16 @@ pub use durable_file::{read_if_present, remove_durably, sync_dir, write_atomical
 pub use error::{Damage, StorageError};
 pub use flush::{FlushFailed, FlushListener, Flusher};
 pub use log::{
-    AbortedTransaction, AppendError, AppendInfo, AppendOutcome, CommittedRead, CompactError, Compacted,
-    CompactionResources, LeaderAppend, Log, OpenOptions, ReadOutcome, ReadRequest, TimestampedOffset,
+    AbortedTransaction, AppendError, AppendInfo, AppendOutcome, CachedRead, CommittedRead, CompactError,
+    Compacted, CompactionResources, FileRange, LeaderAppend, Log, OpenOptions, ReadOutcome, ReadRequest,
+    Records, TimestampedOffset, Transfer,
 };
 pub use log_config::LogConfig;
 pub use manager::{
     AsideLog, AsideReason, CleanerConfig, DeletionClock, DirectorySpace, DirectoryStatus, LogManager,
     ManagerConfig, NamedDirectory, OpenError, RemoveAsideError, ReplicaSize, StartupReport, WallClock,
 };
+pub use paced_file::PacedFile;
 pub use producers::{
     Joining, OpenTransaction, Origin, Permit, ProducerBatch, ProducerEntry, ProducerError, ProducerState,
     SequenceCheck, SequenceError, TransactionError, TransactionGuard,

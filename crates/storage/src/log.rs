@@ -10,14 +10,17 @@
 //! *generation*). fdatasync runs outside the lock.
 
 mod append;
+mod cached_read;
 mod compact;
 #[cfg(test)]
 mod crash_tests;
 mod damage;
+mod file_range;
 pub(crate) mod loss;
 mod open;
 mod own_checkpoint;
 mod page_cache;
+mod pending;
 #[cfg(test)]
 mod power_loss_tests;
 mod read;
@@ -28,6 +31,7 @@ mod sync_failure;
 mod timestamps;
 mod transactions;
 mod truncate;
+mod verified;
 mod window;
 
 use std::{
@@ -44,7 +48,9 @@ use parking_lot::{Mutex, RwLock};
 use protocol::{LeaderEpoch, Offset, ProducerId};
 
 pub use append::{AppendError, AppendInfo, AppendOutcome, LeaderAppend};
+pub use cached_read::{CachedRead, Transfer};
 pub use compact::{CompactError, Compacted, CompactionResources};
+pub use file_range::{FileRange, Records};
 pub use open::OpenOptions;
 pub use read::{ReadOutcome, ReadRequest};
 pub use timestamps::TimestampedOffset;
@@ -86,6 +92,7 @@ pub struct Log {
     /// for: whoever asks for the last stable offset does not wait for appends.
     producers: Mutex<ProducerState>,
     read_hints: Mutex<read::Hints>,
+    verified: Mutex<verified::Verified>,
     evicted: Mutex<page_cache::Evicted>,
     /// Held for the length of one flush: one runs at a time.
     flushing: Mutex<()>,
@@ -99,6 +106,8 @@ pub struct Log {
     /// Not listed any more; their files still have their names.
     unlisted: Mutex<VecDeque<Arc<Segment>>>,
     deleted: Mutex<Vec<retention::Deleted>>,
+    /// See [`pending`].
+    pending_work: AtomicBool,
     /// Held, before the writer lock, by what takes segments out of the list or gives others their
     /// names. Appends do not need it, and so do not wait for the disk where it does.
     structure: Mutex<()>,
@@ -214,6 +223,7 @@ impl Log {
             self.durable.store(self.log_end_offset().0, Ordering::Release);
         }
         self.config.store(Arc::new(config));
+        self.note_pending_work();
     }
 
     /// The log's directory. Not blocking.

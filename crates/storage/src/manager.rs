@@ -35,6 +35,7 @@ mod deletion_clock;
 mod describe;
 mod directory;
 mod error;
+mod hosted_logs;
 mod missing;
 mod moving;
 mod names;
@@ -135,7 +136,7 @@ struct Offline {
 
 #[derive(Debug, Default)]
 struct Replicas {
-    hosted: HashMap<TopicPartition, Hosted>,
+    hosted: hosted_logs::HostedLogs,
     offline: HashMap<TopicPartition, Offline>,
     /// Replicas that lie in several directories, until it is known which of them is meant; in neither of the maps
     /// above.

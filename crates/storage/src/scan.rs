@@ -8,6 +8,8 @@ use protocol::batch::{BatchError, BatchHeader, EndMarker, HEADER_LEN, verify_crc
 const CHUNK: u64 = 256 * 1024;
 /// Bytes of a control batch that are looked at, at most: a marker has 78.
 const MARKER_MAX: usize = 256;
+/// A batch that takes longer to read than a system call does.
+const WORTH_SKIPPING: usize = 8 << 10;
 
 /// Why a walk ended before the end of the file.
 #[derive(Debug)]
@@ -36,6 +38,10 @@ pub(crate) struct Scanner<'a> {
     chunk: u64,
     buffer: Vec<u8>,
     buffer_at: u64,
+    /// Bytes of the buffer that were read; it never shrinks, since growing writes zeroes.
+    filled: usize,
+    /// A large batch was passed over, and the next one may be: nothing is read ahead.
+    is_skipping: bool,
 }
 
 impl<'a> Scanner<'a> {
@@ -48,6 +54,8 @@ impl<'a> Scanner<'a> {
             chunk: CHUNK,
             buffer: Vec::new(),
             buffer_at: position,
+            filled: 0,
+            is_skipping: false,
         }
     }
 
@@ -92,7 +100,7 @@ impl<'a> Scanner<'a> {
         let len = header.size.min(MARKER_MAX);
         let buffered = position
             .checked_sub(self.buffer_at)
-            .and_then(|from| self.buffer.get(from as usize..)?.get(..len));
+            .and_then(|from| self.buffer[..self.filled].get(from as usize..)?.get(..len));
         if let Some(batch) = buffered {
             return Ok(EndMarker::of(header, batch));
         }
@@ -116,6 +124,26 @@ impl<'a> Scanner<'a> {
         }))
     }
 
+    /// As [`Scanner::next_batch`]; but of a batch that `is_unwanted` by its header only that is returned, unverified.
+    pub(crate) fn next_batch_unless(
+        &mut self,
+        is_unwanted: impl Fn(&BatchHeader) -> bool,
+    ) -> Result<Option<ScannedBatch<'_>>, ScanError> {
+        let Some(header) = self.header()?.filter(is_unwanted) else {
+            self.is_skipping = false;
+            return self.next_batch();
+        };
+        let position = self.position;
+        self.position += header.size as u64;
+        self.is_skipping = header.size >= WORTH_SKIPPING;
+        let bytes = &self.buffer[(position - self.buffer_at) as usize..][..HEADER_LEN];
+        Ok(Some(ScannedBatch {
+            header,
+            position,
+            bytes,
+        }))
+    }
+
     fn header(&mut self) -> Result<Option<BatchHeader>, ScanError> {
         let left = self.end.saturating_sub(self.position);
         if left == 0 {
@@ -135,13 +163,16 @@ impl<'a> Scanner<'a> {
     /// `len` bytes from the position on; they lie before the end.
     fn bytes(&mut self, len: usize) -> Result<&[u8], ScanError> {
         let skip = self.position - self.buffer_at;
-        if skip + len as u64 > self.buffer.len() as u64 {
-            let wanted = self.chunk.max(len as u64).min(self.end - self.position);
-            self.buffer.resize(wanted as usize, 0);
-            self.buffer_at = self.position;
+        if skip + len as u64 > self.filled as u64 {
+            let ahead = if self.is_skipping { 0 } else { self.chunk };
+            // With the next header, which tells how much to read then.
+            let wanted = ahead.max((len + HEADER_LEN) as u64).min(self.end - self.position) as usize;
+            self.buffer.resize(wanted.max(self.buffer.len()), 0);
+            (self.buffer_at, self.filled) = (self.position, 0);
             self.file
-                .read_exact_at(&mut self.buffer, self.position)
+                .read_exact_at(&mut self.buffer[..wanted], self.position)
                 .map_err(ScanError::Io)?;
+            self.filled = wanted;
         }
         let from = (self.position - self.buffer_at) as usize;
         Ok(&self.buffer[from..from + len])

@@ -72,7 +72,7 @@ impl LogFiles {
         kind.path(&self.dir.load(), base)
     }
 
-    fn new_id(&self) -> SegmentId {
+    pub(crate) fn new_id(&self) -> SegmentId {
         SegmentId(self.next_id.fetch_add(1, Ordering::Relaxed))
     }
 
@@ -188,15 +188,16 @@ impl Segment {
         self.files.path(kind, self.base)
     }
 
+    /// The `.log` file, if it is open. Not blocking.
+    pub(crate) fn file_if_open(&self) -> Option<Arc<File>> {
+        let pinned = || Some(Arc::clone(&self.pinned.load_full()?.file));
+        let held = self.file.load_full().or_else(pinned);
+        held.or_else(|| self.files.sealed_file(self.id))
+    }
+
     /// The `.log` file, opened if need be.
     pub(crate) fn file(&self) -> Result<Arc<File>, StorageError> {
-        if let Some(file) = self.file.load_full() {
-            return Ok(file);
-        }
-        if let Some(pinned) = self.pinned.load_full() {
-            return Ok(Arc::clone(&pinned.file));
-        }
-        if let Some(file) = self.files.sealed_file(self.id) {
+        if let Some(file) = self.file_if_open() {
             return Ok(file);
         }
         let path = self.path(FileKind::Log);
@@ -331,9 +332,19 @@ impl Segment {
         }
     }
 
-    /// [`SegmentIndexes::read_end`], where the indexes are in memory; else `limit`.
+    /// [`SegmentIndexes::position_for`], where that needs no file. Not blocking: the lock is held while indexes are written.
+    pub(crate) fn position_if_known(&self, offset: Offset) -> Option<u64> {
+        if offset == self.base {
+            return Some(0);
+        }
+        Some(self.indexes.try_read()?.as_ref()?.position_for(offset))
+    }
+
+    /// [`SegmentIndexes::read_end`], where the indexes are in memory; else `limit`. Not blocking.
     pub(crate) fn read_end(&self, position: u64, limit: u64, size: u64, upper: Offset) -> u64 {
-        let indexes = self.indexes.read();
+        let Some(indexes) = self.indexes.try_read() else {
+            return limit;
+        };
         let end = indexes
             .as_ref()
             .map(|indexes| indexes.read_end(position, limit, size, upper));

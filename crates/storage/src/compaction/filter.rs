@@ -1,17 +1,17 @@
 //! What is left of one batch: Kafka's `MemoryRecords.filterTo` under the rules of its `Cleaner`.
 
-use std::io::{self, BufRead, Read};
+use std::io::{self, Read};
 
 use protocol::{
     Offset,
-    batch::{BatchError, BatchHeader, HEADER_LEN, Thinned, TimestampType, emptied, thin},
+    batch::{BatchError, BatchHeader, Compression, HEADER_LEN, Thinned, TimestampType, emptied, thin},
     records::{
         Deltas, OpenBounds, RecompressError, RecordView, RecordWalk, WalkError, open,
         put_with_timestamp_delta, recompress,
     },
 };
 
-use super::{offset_map::OffsetMap, transactions::Marker};
+use super::{offset_map::OffsetMap, survivors::Survivors, transactions::Marker};
 
 /// Bytes that a rewritten batch may take.
 const BATCH_MAX: usize = i32::MAX as usize;
@@ -35,6 +35,7 @@ pub enum FilterError {
 pub(crate) struct Filter<'a> {
     /// The newest offsets of the keys.
     pub(crate) map: &'a OffsetMap,
+    pub(crate) survivors: &'a Survivors,
     /// The time, ms since 1970.
     pub(crate) now_ms: i64,
     /// Until when a tombstone stays that is met for the first time.
@@ -84,7 +85,14 @@ struct Survey {
 }
 
 impl Filter<'_> {
-    /// Appends to `out` what is left of `batch`.
+    /// Whether each of the batch's records is known to have a newer one of its key.
+    pub(crate) fn is_superseded(&self, header: &BatchHeader) -> bool {
+        !header.is_control()
+            && header.record_count > 0
+            && self.survivors.none_in(header.base_offset..header.next_offset())
+    }
+
+    /// Appends to `out` what is left of `batch`. Of one that [is superseded](Self::is_superseded) the header is enough.
     pub(crate) fn apply(
         &self,
         batch: &[u8],
@@ -152,16 +160,16 @@ impl Filter<'_> {
             tombstones: false,
             max_timestamp: -1,
         };
-        if standing.discard_records {
+        if standing.discard_records || self.is_superseded(header) {
             survey.read = header.record_count.max(0) as u64;
             return Ok(survey);
         }
         // A horizon must not begin before what the tombstone deletes is gone: beyond the map nothing is.
         let has_deleted = header.next_offset() <= self.map.end() && !header.is_control();
         let mut walk = walk(batch, header)?;
-        while let Some(record) = walk.next_record()? {
+        while let Some((record, bytes)) = walk.next_record()? {
             survey.read += 1;
-            if self.keeps(header, &record, walk.record()) {
+            if self.keeps(header, &record, bytes) {
                 survey.kept += 1;
                 survey.tombstones |= record.value.is_none() && has_deleted;
                 survey.max_timestamp = survey.max_timestamp.max(record.timestamp);
@@ -180,6 +188,10 @@ impl Filter<'_> {
         if offset >= self.map.end() {
             return true;
         }
+        // Cheaper than hashing its key.
+        if self.survivors.none_in(offset..offset.next()) {
+            return false;
+        }
         // A record without a key is from before the topic was compacted, and goes.
         let Some(key) = record.key else { return false };
         let is_newest = self.map.get(key.of(bytes)).is_none_or(|newest| offset >= newest);
@@ -191,20 +203,37 @@ impl Filter<'_> {
     }
 }
 
-type Walk<'a> = RecordWalk<io::BufReader<Box<dyn Read + Send + 'a>>>;
+/// A walk over a stored batch's records and their bytes.
+pub(crate) enum Walk<'a> {
+    InPlace(RecordWalk<&'a [u8]>),
+    Decompressing(RecordWalk<io::BufReader<Box<dyn Read + Send + 'a>>>),
+}
 
-/// A walk over a stored batch's records that keeps their bytes.
+impl Walk<'_> {
+    pub(crate) fn next_record(&mut self) -> Result<Option<(RecordView, &[u8])>, WalkError> {
+        match self {
+            Self::InPlace(walk) => walk.next_in_place(),
+            Self::Decompressing(walk) => Ok(walk.next_record()?.map(|record| (record, walk.record()))),
+        }
+    }
+}
+
 pub(crate) fn walk<'a>(batch: &'a [u8], header: &BatchHeader) -> Result<Walk<'a>, FilterError> {
-    let opened = open(header.compression()?, &batch[HEADER_LEN..], OpenBounds::STORED)
-        .map_err(|error| FilterError::Records(error.into()))?;
-    Ok(RecordWalk::keeping(opened, header, Deltas::Ascending))
+    let records = &batch[HEADER_LEN..];
+    Ok(match header.compression()? {
+        Compression::None => Walk::InPlace(RecordWalk::new(records, header, Deltas::Ascending)),
+        codec => {
+            let opened = open(codec, records, OpenBounds::STORED).map_err(WalkError::from)?;
+            Walk::Decompressing(RecordWalk::keeping(opened, header, Deltas::Ascending))
+        }
+    })
 }
 
 /// How the transaction ended that a control batch belongs to; `None` for a batch without records.
 pub(crate) fn marker_of(batch: &[u8], header: &BatchHeader) -> Result<Option<Marker>, FilterError> {
     let mut walk = walk(batch, header)?;
     let record = walk.next_record()?;
-    Ok(record.map(|record| Marker::of_key(record.key.map(|key| key.of(walk.record())))))
+    Ok(record.map(|(record, bytes)| Marker::of_key(record.key.map(|key| key.of(bytes)))))
 }
 
 /// A walk's error comes back through the codec as it went in.
@@ -219,23 +248,22 @@ fn walk_error(error: io::Error) -> WalkError {
 }
 
 /// The records that are kept, as a stream: memory holds one of them at a time.
-struct Kept<'a, R> {
+struct Kept<'a> {
     filter: &'a Filter<'a>,
     header: &'a BatchHeader,
-    walk: RecordWalk<R>,
+    walk: Walk<'a>,
     /// The base timestamp that replaces the batch's.
     new_base: Option<i64>,
     pending: Vec<u8>,
     at: usize,
 }
 
-impl<R: BufRead> Kept<'_, R> {
+impl Kept<'_> {
     /// Puts the next record that is kept into `pending`; nothing where there is none.
     fn advance(&mut self) -> Result<(), WalkError> {
         self.pending.clear();
         self.at = 0;
-        while let Some(record) = self.walk.next_record()? {
-            let bytes = self.walk.record();
+        while let Some((record, bytes)) = self.walk.next_record()? {
             if !self.filter.keeps(self.header, &record, bytes) {
                 continue;
             }
@@ -253,7 +281,7 @@ impl<R: BufRead> Kept<'_, R> {
     }
 }
 
-impl<R: BufRead> Read for Kept<'_, R> {
+impl Read for Kept<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.at == self.pending.len() {
             self.advance().map_err(io::Error::other)?;

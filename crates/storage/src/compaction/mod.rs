@@ -14,6 +14,7 @@
 pub(crate) mod filter;
 pub(crate) mod offset_map;
 pub(crate) mod plan;
+pub(crate) mod survivors;
 mod throttle;
 pub(crate) mod transactions;
 

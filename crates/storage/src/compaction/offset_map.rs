@@ -88,6 +88,12 @@ impl OffsetMap {
         slot[2].checked_sub(1).map(|offset| Offset(offset as i64))
     }
 
+    /// The newest offsets of all keys, in no order.
+    pub(crate) fn offsets(&self) -> impl Iterator<Item = Offset> {
+        let filled = self.slots.iter().filter_map(|slot| slot[2].checked_sub(1));
+        filled.map(|offset| Offset(offset as i64))
+    }
+
     fn hash(&self, key: &[u8]) -> [u64; 2] {
         self.keys.each_ref().map(|state| {
             let mut hasher = state.build_hasher();

@@ -381,8 +381,10 @@ impl Log {
         writer.active_dirty = true;
         writer.unflushed_records += records;
         writer.unflushed_since_ms.get_or_insert(writer.now_ms);
+        self.note_pending_work();
 
         let next_offset = last.header.next_offset();
+        self.note_verified(&active, self.generation(), position..position + len);
         active.set_size(position + len);
         self.end.store(next_offset.0, Ordering::Release);
         let flush_messages = self.config.load().flush_messages;

@@ -134,6 +134,7 @@ impl Log {
             generation: AtomicU64::new(0),
             epochs: RwLock::new(opened.epochs),
             producers: Mutex::new(opened.producers),
+            verified: Mutex::default(),
             evicted: Mutex::default(),
             read_hints: Mutex::default(),
             flushing: Mutex::new(()),
@@ -143,6 +144,7 @@ impl Log {
             home: OnceLock::new(),
             unlisted: Mutex::default(),
             deleted: Mutex::default(),
+            pending_work: AtomicBool::new(true),
             structure: Mutex::new(()),
             writer: Mutex::new(writer),
         };

@@ -1,20 +1,33 @@
-//! Gives pages that nobody will read back to the kernel.
+//! The page cache: reads that ask it alone, and giving back pages that nobody will read.
 //!
 //! A log that only grows takes new memory for every byte: it pushes out what consumers of other logs read, and in a virtual
 //! machine new memory costs more than all the rest of an append. Pages that are given back are used again at once.
 
-use std::{num::NonZeroU64, ops::Range};
+use std::{fs::File, io::IoSliceMut, num::NonZeroU64, ops::Range};
 
 use protocol::Offset;
 use rustix::fs::{Advice, fadvise};
+use rustix::io::{ReadWriteFlags, preadv2};
 
 use super::Log;
 
 /// Pages go in steps of the kernel's largest folio: one that lies partly outside a range would stay for good.
 const STEP_BYTES: u64 = 2 << 20;
+const WORTH_A_FLUSH: u64 = 16 << 20;
+
+/// Fills `buffer` from `position` on, unless that would wait for the disk or the file system cannot tell.
+pub(super) fn read_if_cached(file: &File, position: u64, buffer: &mut [u8]) -> Option<()> {
+    let read = preadv2(
+        file,
+        &mut [IoSliceMut::new(buffer)],
+        position,
+        ReadWriteFlags::NOWAIT,
+    );
+    (read == Ok(buffer.len())).then_some(())
+}
 
 /// How far the active segment's pages have been given back.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Evicted {
     segment: Offset,
     position: u64,
@@ -38,6 +51,15 @@ impl Evicted {
 }
 
 impl Log {
+    /// Whether a flush would let [`Log::evict_behind`] give back much: of a log that is acknowledged from the page cache
+    /// nothing else asks for one.
+    pub fn is_worth_evicting(&self, keep: u64) -> bool {
+        let active = self.active();
+        let mut evicted = *self.evicted.lock();
+        let range = evicted.advance(active.base(), active.size(), keep);
+        range.end - range.start >= WORTH_A_FLUSH
+    }
+
     /// Takes all but the last `keep` bytes of the active segment out of the page cache; to be called after a flush. Nothing
     /// can be lost by it: the kernel drops only what is on the disk.
     pub fn evict_behind(&self, keep: u64) {

@@ -18,7 +18,7 @@ use crate::{
 /// Where recent reads ended: the next read of the same consumer or follower begins there.
 const HINTS: usize = 8;
 /// Read beyond the wanted bytes where the position is known from the sparse index only.
-const INDEX_SLACK: usize = 8 * 1024;
+pub(super) const INDEX_SLACK: usize = 8 * 1024;
 /// How often a read starts again because a segment's file is not there any more.
 const ATTEMPTS: usize = 16;
 
@@ -63,7 +63,7 @@ pub(super) struct Hint {
 }
 
 impl Hints {
-    fn find(&self, generation: u64, segment: SegmentId, offset: Offset) -> Option<u64> {
+    pub(super) fn find(&self, generation: u64, segment: SegmentId, offset: Offset) -> Option<u64> {
         let found = |h: &&Hint| h.offset == offset && h.segment == segment && h.generation == generation;
         self.entries.iter().find(found).map(|hint| hint.position)
     }
@@ -219,6 +219,7 @@ impl Log {
                         position: position + range.end as u64,
                     };
                     self.read_hints.lock().note(request.from, hint);
+                    self.note_verified(segment, generation, position + range.start as u64..hint.position);
                     return Ok(Attempt::Done(ReadOutcome {
                         bytes: Bytes::from(buffer).slice(range),
                         first: Some(first),

@@ -204,6 +204,9 @@ impl Log {
     fn discard(&self, _structure: &MutexGuard<'_, ()>, gone: SegmentList) -> Result<(), StorageError> {
         let mut unlisted = self.unlisted.lock();
         unlisted.extend(gone);
+        if !unlisted.is_empty() {
+            self.note_pending_work();
+        }
         if unlisted.is_empty() && !self.own_checkpoint.hides_start(self.log_start_offset()) {
             return Ok(());
         }

@@ -112,6 +112,7 @@ impl Log {
         self.segments.store(Arc::new(segments));
         active.drop_indexes();
         writer.unsynced.push(active);
+        self.note_pending_work();
         writer.active_dirty = false;
         writer.directory_dirty = true;
         self.begin_active(writer);

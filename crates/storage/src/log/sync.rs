@@ -186,6 +186,7 @@ impl Log {
         // What was rolled meanwhile is listed already.
         sealed.retain(|segment| !writer.unsynced.iter().any(|s| Arc::ptr_eq(s, segment)));
         writer.unsynced.splice(0..0, sealed);
+        self.note_pending_work();
     }
 }
 

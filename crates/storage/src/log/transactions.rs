@@ -1,7 +1,5 @@
 //! What a log knows of transactions: which are open, what is stable, and which records were aborted.
 
-use std::sync::Arc;
-
 use protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, batch::TransactionVersion};
 
 use super::{Log, ReadOutcome, ReadRequest, SegmentList};
@@ -9,6 +7,7 @@ use crate::{
     error::StorageError,
     format::AbortedEntry,
     producers::{Joining, OpenTransaction, ProducerEntry, SequenceError},
+    segment::Segment,
 };
 
 /// A transaction of whose records a consumer that wants committed ones must drop what it gets: the producer's
@@ -81,26 +80,41 @@ impl Log {
             // Before the batches are read: a segment that is deleted after that is missed below, and all is read anew.
             let segments = self.segments.load_full();
             let read = self.read_once(&request, generation)?;
-            let aborted = aborted_within(&segments, request.from, read.next_offset)?;
+            let aborted = aborted_within(&segments, request.from, read.next_offset, |segment, look| {
+                segment.with_aborted(look)
+            })?;
             Ok(CommittedRead { read, aborted })
         })
     }
 }
 
-/// The aborted transactions with a record from `from` on and below `until`. Their markers may lie far behind; the
-/// search ends at an entry that says that all before `until` was decided by then.
-fn aborted_within(
-    segments: &Arc<SegmentList>,
+/// [`aborted_within`], where that needs no file.
+pub(super) fn aborted_in_memory(
+    segments: &SegmentList,
     from: Offset,
     until: Offset,
-) -> Result<Vec<AbortedTransaction>, StorageError> {
+) -> Option<Vec<AbortedTransaction>> {
+    aborted_within(segments, from, until, |segment, look| {
+        segment.with_aborted_in_memory(look).ok_or(())
+    })
+    .ok()
+}
+
+/// The aborted transactions with a record from `from` on and below `until`. Their markers may lie far behind; the
+/// search ends at an entry that says that all before `until` was decided by then.
+fn aborted_within<E>(
+    segments: &SegmentList,
+    from: Offset,
+    until: Offset,
+    with_aborted: impl Fn(&Segment, &mut dyn FnMut(&[AbortedEntry]) -> bool) -> Result<bool, E>,
+) -> Result<Vec<AbortedTransaction>, E> {
     let mut aborted: Vec<AbortedEntry> = Vec::new();
     if from >= until {
         return Ok(Vec::new());
     }
     let first = segments.partition_point(|segment| segment.base() <= from);
     for segment in &segments[first.saturating_sub(1)..] {
-        let all_decided = segment.with_aborted(|entries| {
+        let all_decided = with_aborted(segment, &mut |entries| {
             let begin = entries.partition_point(|entry| entry.last_offset < from);
             for entry in &entries[begin..] {
                 if entry.first_offset < until {

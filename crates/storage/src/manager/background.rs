@@ -181,9 +181,13 @@ impl LogManager {
     fn settle(&self, now_ms: i64) {
         self.report_cleaners();
         self.report_directories();
-        for (_, log) in self.logs() {
-            log.remove_deleted();
-            if log.flush_due(now_ms) {
+        let pending: Vec<_> = {
+            let replicas = self.replicas.read();
+            let logs = replicas.hosted.values().map(|hosted| &hosted.log);
+            logs.filter(|log| log.has_pending_work()).cloned().collect()
+        };
+        for log in pending {
+            if log.do_pending_work(now_ms) {
                 self.flusher.request(log, Arc::new(Unattended));
             }
         }

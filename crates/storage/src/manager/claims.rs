@@ -120,6 +120,14 @@ impl Replicas {
         hosted.chain(offline).chain(contested)
     }
 
+    /// Those of [`Self::current`] that have this name.
+    pub(super) fn holders_of(&self, name: &PartitionName) -> impl Iterator<Item = TopicPartition> {
+        let offline = self.offline.iter().map(|(&id, offline)| (id, &offline.name));
+        let contested = self.contested_claims().map(|(id, claim)| (id, claim.name()));
+        let others = offline.chain(contested).filter(move |(_, held)| *held == name);
+        self.hosted.named(name).chain(others.map(|(id, _)| id))
+    }
+
     /// Whether something here bears the partition's own name, and not that of a copy.
     pub(super) fn has_current(&self, partition: TopicPartition) -> bool {
         self.hosted.contains_key(&partition)

@@ -32,6 +32,9 @@ use crate::{
     metric_names,
 };
 
+/// Clients go first; on a busy machine a cleaner still gets a tenth of a thread's share.
+const NICENESS: i32 = 10;
+
 /// The least that a cleaner's buffers are, whatever is configured.
 const BUFFER_MIN: u64 = 4096;
 /// No cleaner looks for work more often than this.
@@ -247,7 +250,11 @@ impl LogManager {
             let (manager, signal) = (Arc::downgrade(self), Arc::clone(&self.cleaners.signal));
             let thread = thread::Builder::new()
                 .name(format!("ottla-log-cleaner-{index}"))
-                .spawn(move || run(&manager, &signal, index))?;
+                .spawn(move || {
+                    // On Linux this is the thread's alone. Where it is refused, the cleaner runs as everybody does.
+                    let _ = rustix::process::nice(NICENESS);
+                    run(&manager, &signal, index);
+                })?;
             threads.insert(index, thread);
         }
         Ok(())

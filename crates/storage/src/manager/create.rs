@@ -330,11 +330,7 @@ impl LogManager {
 
     /// Frees a directory name that another topic's replica still has, hosted or offline.
     fn put_aside_holder_of(&self, name: &PartitionName) -> Result<(), StorageError> {
-        let mut holders: Vec<TopicPartition> = {
-            let replicas = self.replicas.read();
-            let holders = replicas.current().filter(|(_, held)| *held == name);
-            holders.map(|(id, _)| id).collect()
-        };
+        let mut holders: Vec<_> = self.replicas.read().holders_of(name).collect();
         // A contested one, once for each claim.
         holders.dedup();
         for holder in holders {
@@ -346,9 +342,11 @@ impl LogManager {
 
     /// The online directory with the fewest logs, the first of several; a full one only where all are.
     fn emptiest_directory(&self) -> Option<usize> {
-        let mut counts = vec![0_usize; self.directories.len()];
         let replicas = self.replicas.read();
-        for hosted in replicas.hosted.values().chain(replicas.futures.values()) {
+        let mut counts: Vec<_> = (0..self.directories.len())
+            .map(|at| replicas.hosted.count_in(at))
+            .collect();
+        for hosted in replicas.futures.values() {
             counts[hosted.directory] += 1;
         }
         let online = counts

@@ -98,6 +98,14 @@ impl Segment {
         Ok(look(&parse(&path, &bytes)?))
     }
 
+    /// [`Segment::with_aborted`], where that needs no file. Not blocking.
+    pub(crate) fn with_aborted_in_memory<T>(&self, look: impl FnOnce(&[AbortedEntry]) -> T) -> Option<T> {
+        match &*self.aborted.try_read()? {
+            AbortedIndex::InMemory(entries) => Some(look(entries)),
+            AbortedIndex::InFile => None,
+        }
+    }
+
     /// Its aborted transactions whose marker lies below `end`.
     pub(crate) fn aborted_below(&self, end: Offset) -> Result<Vec<AbortedEntry>, StorageError> {
         self.with_aborted(|entries| {

@@ -19,6 +19,7 @@ use crate::{
         filter::{Fate, Filter, FilterError, Standing, marker_of, walk},
         offset_map::OffsetMap,
         plan::{self, SegmentFacts},
+        survivors::Survivors,
         transactions::Transactions,
     },
     error::{Damage, StorageError},
@@ -99,9 +100,9 @@ pub(super) fn run(
         last_batches: LastBatches::of(log, dirtiness.first_uncleanable)?,
         done: Compacted::default(),
     };
-    let map = cleaning.build_map(&segments, &aborted, dirtiness)?;
+    let (map, survivors) = cleaning.build_map(&segments, &aborted, dirtiness)?;
     segments.retain(|sealed| sealed.segment.base() < map.end());
-    cleaning.clean(segments, &aborted, &map, now_ms)?;
+    cleaning.clean(segments, &aborted, &map, &survivors, now_ms)?;
     cleaning.done.cleaned_to = map.end();
     Ok(cleaning.done)
 }
@@ -155,11 +156,13 @@ impl Cleaning<'_> {
         }
     }
 
-    /// Calls `each` with every batch of a segment from `position` on, in order, until it breaks.
+    /// Calls `each` with every batch of a segment from `position` on, in order, until it breaks. Of one that
+    /// `is_unwanted` it gets the header alone.
     fn batches(
         &self,
         Sealed { segment, end }: &Sealed,
         position: u64,
+        is_unwanted: impl Fn(&BatchHeader) -> bool,
         mut each: impl FnMut(&BatchHeader, &[u8]) -> Result<ControlFlow<()>, CompactError>,
     ) -> Result<(), CompactError> {
         let file = segment.file()?;
@@ -170,7 +173,7 @@ impl Cleaning<'_> {
                 header,
                 position,
                 bytes: batch,
-            } = match scanner.next_batch() {
+            } = match scanner.next_batch_unless(&is_unwanted) {
                 Ok(Some(found)) => found,
                 Ok(None) => return Ok(()),
                 Err(error) => return Err(segment.scan_error(error, scanner.position()).into()),
@@ -204,7 +207,7 @@ impl Cleaning<'_> {
         segments: &[Sealed],
         aborted: &[AbortedEntry],
         dirtiness: &Dirtiness,
-    ) -> Result<OffsetMap, CompactError> {
+    ) -> Result<(OffsetMap, Survivors), CompactError> {
         let (from, to) = (dirtiness.first_dirty, dirtiness.first_uncleanable);
         let expected = to.distance_from(from).unwrap_or(0);
         let resources = self.resources;
@@ -220,37 +223,47 @@ impl Cleaning<'_> {
             .partition_point(|sealed| sealed.segment.base() <= from)
             .saturating_sub(1);
         let (mut full, mut read) = (false, 0);
+        // Records without a key are counted when they go, so their batches are read again.
+        let mut keyed_from = from;
         for sealed in &segments[begin..] {
             let segment = &sealed.segment;
             let position = segment.with_indexes(|indexes| indexes.position_for(from))?;
-            self.batches(sealed, position, |header, batch| {
-                if header.next_offset() <= from {
-                    return Ok(ControlFlow::Continue(()));
-                }
-                read += batch.len() as u64;
-                let failed = |source| unreadable(segment, header, source);
-                if header.is_control() {
-                    transactions.on_marker(header, marker_of(batch, header).map_err(failed)?);
-                } else if !transactions.on_data(header) {
-                    let mut records = walk(batch, header).map_err(failed)?;
-                    while let Some(record) = records.next_record().map_err(|error| failed(error.into()))? {
-                        let offset = Offset(header.base_offset.0 + i64::from(record.offset_delta));
-                        if offset < from {
-                            continue;
-                        }
-                        if map.is_full() {
-                            full = true;
-                            return Ok(ControlFlow::Break(()));
-                        }
-                        if let Some(key) = record.key {
-                            map.put(key.of(records.record()), offset);
-                        }
-                        map.covers_up_to(offset.next());
+            self.batches(
+                sealed,
+                position,
+                |_| false,
+                |header, batch| {
+                    if header.next_offset() <= from {
+                        return Ok(ControlFlow::Continue(()));
                     }
-                }
-                map.covers_up_to(header.next_offset());
-                Ok(ControlFlow::Continue(()))
-            })?;
+                    read += batch.len() as u64;
+                    let failed = |source| unreadable(segment, header, source);
+                    if header.is_control() {
+                        transactions.on_marker(header, marker_of(batch, header).map_err(failed)?);
+                    } else if !transactions.on_data(header) {
+                        let mut records = walk(batch, header).map_err(failed)?;
+                        while let Some((record, bytes)) =
+                            records.next_record().map_err(|error| failed(error.into()))?
+                        {
+                            let offset = Offset(header.base_offset.0 + i64::from(record.offset_delta));
+                            if offset < from {
+                                continue;
+                            }
+                            if map.is_full() {
+                                full = true;
+                                return Ok(ControlFlow::Break(()));
+                            }
+                            match record.key {
+                                Some(key) => map.put(key.of(bytes), offset),
+                                None => keyed_from = offset.next(),
+                            }
+                            map.covers_up_to(offset.next());
+                        }
+                    }
+                    map.covers_up_to(header.next_offset());
+                    Ok(ControlFlow::Continue(()))
+                },
+            )?;
             if full {
                 break;
             }
@@ -260,7 +273,8 @@ impl Cleaning<'_> {
         }
         self.done.bytes_read += read;
         self.done.keys = map.len() as u64;
-        Ok(map)
+        let survivors = Survivors::new(keyed_from..map.end(), map.offsets());
+        Ok((map, survivors))
     }
 
     /// Writes `segments` anew, group by group, from the oldest on: a tombstone is never gone while a
@@ -270,6 +284,7 @@ impl Cleaning<'_> {
         mut segments: Vec<Sealed>,
         aborted: &[AbortedEntry],
         map: &OffsetMap,
+        survivors: &Survivors,
         now_ms: i64,
     ) -> Result<(), CompactError> {
         let config = self.log.config();
@@ -286,6 +301,7 @@ impl Cleaning<'_> {
         }
         let filter = Filter {
             map,
+            survivors,
             now_ms,
             // The time by which things go may be that of a clock that is behind.
             horizon_ms: now_ms
@@ -335,14 +351,15 @@ impl Cleaning<'_> {
         let mut done = self.done;
         for sealed in old {
             let segment = &sealed.segment;
-            self.batches(sealed, 0, |header, batch| {
+            let is_superseded = |header: &BatchHeader| filter.is_superseded(header);
+            self.batches(sealed, 0, is_superseded, |header, batch| {
                 let failed = |source| unreadable(segment, header, source);
                 let standing = self.standing(header, batch, filter, passed).map_err(failed)?;
                 let begin = output.buffer.len();
                 let filtered = filter
                     .apply(batch, header, standing, &mut output.buffer)
                     .map_err(failed)?;
-                done.bytes_read += batch.len() as u64;
+                done.bytes_read += header.size as u64;
                 done.records_read += filtered.records_read;
                 done.records_kept += filtered.records_kept;
                 done.records_without_key += filtered.without_key;

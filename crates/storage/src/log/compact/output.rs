@@ -12,6 +12,7 @@ use crate::{
     format::{AbortedEntry, CLEANED_SUFFIX, FileKind, MAX_RELATIVE},
     index::SegmentIndexes,
     log::Log,
+    paced_file::SYNC_STEP,
 };
 
 /// The new segment while it is written.
@@ -25,6 +26,8 @@ pub(super) struct Output<'a> {
     buffer_max: usize,
     /// Bytes written.
     position: u64,
+    /// Bytes synced.
+    synced: u64,
     indexes: SegmentIndexes,
 }
 
@@ -43,6 +46,7 @@ impl<'a> Output<'a> {
             buffer: Vec::new(),
             buffer_max: buffer_max as usize,
             position: 0,
+            synced: 0,
             indexes: SegmentIndexes::new(base, log.config.load().index_interval_bytes),
         })
     }
@@ -61,6 +65,11 @@ impl<'a> Output<'a> {
     pub(super) fn write_if_full(&mut self) -> Result<(), StorageError> {
         if self.buffer.len() >= self.buffer_max {
             self.write()?;
+        }
+        // Producers' flushes would queue behind a whole segment.
+        if self.position - self.synced >= SYNC_STEP as u64 {
+            disk::sync_data(&self.file, &self.path)?;
+            self.synced = self.position;
         }
         Ok(())
     }

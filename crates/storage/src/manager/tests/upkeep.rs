@@ -70,6 +70,46 @@ fn retention_stops_at_the_high_watermark() {
 }
 
 #[test]
+fn a_log_is_looked_at_for_as_long_as_time_can_bring_it_work() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (manager, _) = LogManager::open(config(dir.path()), BOOT).expect("new");
+    let log = create(&manager, partition(0), "orders");
+    let configure = |flush_ms, file_delete_delay| {
+        log.set_config(LogConfig {
+            flush_messages: u64::MAX,
+            flush_ms,
+            file_delete_delay,
+            ..LogConfig::default()
+        });
+    };
+    // Whether a flush is due, and whether it is looked at again.
+    let look = |now_ms| {
+        let is_due = log.has_pending_work() && log.do_pending_work(now_ms);
+        (is_due, log.has_pending_work())
+    };
+    let hour = Duration::from_secs(3600);
+    configure(None, hour);
+    append(&log, "stays in the page cache");
+    assert_eq!(look(i64::MAX), (false, false));
+
+    configure(Some(hour), hour);
+    assert_eq!((look(0), look(i64::MAX)), ((false, true), (true, true)));
+    log.flush().expect("flush");
+    assert_eq!(look(i64::MAX), (false, false));
+
+    log.roll(0).expect("roll");
+    assert_eq!(look(0), (true, true));
+    log.flush().expect("flush");
+    assert_eq!(look(0), (false, false));
+
+    log.advance_log_start(Offset(1)).expect("deleted");
+    assert_eq!(look(0), (false, true), "its files wait for their delay");
+    configure(None, Duration::ZERO);
+    assert_eq!(look(0), (false, false));
+    assert_eq!(ending_with(&log.dir(), ".deleted"), 0);
+}
+
+#[test]
 fn the_upkeep_thread_ends_with_its_manager() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = LogManager::open(quick(dir.path()), BOOT).expect("new");

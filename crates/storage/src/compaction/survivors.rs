@@ -1,0 +1,71 @@
+//! Where in the dirty part of a log records may survive a cleaning: batches elsewhere need not be read a second time.
+
+use std::ops::Range;
+
+use protocol::Offset;
+
+const BUCKETS_MAX: u64 = 1 << 20;
+
+/// A set of offsets in bounded memory. In a long range neighbours share a bucket, which errs towards reading a batch.
+#[derive(Debug)]
+pub(crate) struct Survivors {
+    known: Range<Offset>,
+    offsets_per_bucket: u64,
+    buckets: Vec<bool>,
+}
+
+impl Survivors {
+    /// Within `known`, nothing survives but `offsets`.
+    pub(crate) fn new(known: Range<Offset>, offsets: impl Iterator<Item = Offset>) -> Self {
+        let len = known.end.distance_from(known.start).unwrap_or(0);
+        let mut survivors = Self {
+            known,
+            offsets_per_bucket: len.div_ceil(BUCKETS_MAX),
+            buckets: vec![false; len.min(BUCKETS_MAX) as usize],
+        };
+        for offset in offsets {
+            if let Some(bucket) = survivors.bucket(offset) {
+                survivors.buckets[bucket] = true;
+            }
+        }
+        survivors
+    }
+
+    /// Whether it is certain that none of these offsets survives.
+    pub(crate) fn none_in(&self, offsets: Range<Offset>) -> bool {
+        let ends = self
+            .bucket(offsets.start)
+            .zip(self.bucket(Offset(offsets.end.0 - 1)));
+        ends.is_some_and(|(first, last)| !self.buckets[first..=last].contains(&true))
+    }
+
+    fn bucket(&self, offset: Offset) -> Option<usize> {
+        let distance = offset.distance_from(self.known.start)?;
+        (offset < self.known.end).then(|| (distance / self.offsets_per_bucket) as usize)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_known_and_has_no_survivor_is_passed_over() {
+        let survivors = Survivors::new(Offset(10)..Offset(20), [Offset(15)].into_iter());
+        let none_in = |(start, end)| survivors.none_in(Offset(start)..Offset(end));
+        assert_eq!([(10, 15), (16, 20)].map(none_in), [true; 2]);
+        assert_eq!([(9, 12), (14, 16), (15, 16), (18, 21)].map(none_in), [false; 4]);
+    }
+
+    #[test]
+    fn a_long_range_loses_no_survivor() {
+        let offsets = [0, 1 << 40, i64::MAX - 1].map(Offset);
+        let survivors = Survivors::new(Offset(0)..Offset(i64::MAX), offsets.into_iter());
+        assert!(
+            offsets
+                .iter()
+                .all(|&offset| !survivors.none_in(offset..offset.next()))
+        );
+        assert!(survivors.none_in(Offset(1 << 50)..Offset(1 << 51)));
+    }
+}

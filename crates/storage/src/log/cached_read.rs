@@ -1,0 +1,230 @@
+//! Reads that the page cache answers, on the caller's thread.
+//!
+//! Nothing here waits for the disk or reports an error. Whatever is unusual (a page that is missed, a closed file, a gap, damage,
+//! a file system without `RWF_NOWAIT`) ends in `None`, and [`Log::read`] deals with it.
+
+use std::{fs::File, ops::Range, sync::Arc, time::Instant};
+
+use bytes::Bytes;
+use protocol::{
+    Offset,
+    batch::{BatchHeader, HEADER_LEN},
+};
+
+use super::{
+    AbortedTransaction, FileRange, Log, ReadRequest, Records, SegmentList,
+    page_cache::read_if_cached,
+    read::{Hint, INDEX_SLACK},
+    transactions::aborted_in_memory,
+    verified::SegmentVersion,
+    window::{Selection, Window},
+};
+use crate::segment::Segment;
+
+/// The most that is copied and verified on the caller's thread: the usual `max.partition.fetch.bytes`.
+const COPY_BYTES_MAX: usize = (1 << 20) + INDEX_SLACK;
+/// Less is cheaper to copy into the answer than to send by a call of its own.
+const FILE_BYTES_MIN: usize = 64 << 10;
+/// Reading a header costs as much as copying so many bytes: smaller batches are copied.
+const BYTES_PER_HEADER: u64 = 4 << 10;
+/// Headers that are read before the batches are judged by their size.
+const HEADERS_MIN: u64 = 8;
+const HEADERS_MAX: u64 = 1024;
+
+/// How records get to their reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transfer {
+    /// It needs the bytes: always [`Records::Memory`].
+    Copy,
+    /// It only passes them on to a socket: [`Records::File`] where that is cheaper.
+    ZeroCopy,
+}
+
+/// A read that knows where it begins and about what it will cost.
+#[derive(Debug)]
+pub struct CachedRead {
+    log: Arc<Log>,
+    request: ReadRequest,
+    generation: u64,
+    log_end: Offset,
+    segments: Arc<SegmentList>,
+    segment: Arc<Segment>,
+    /// From a batch at or before the wanted one, to the segment's end.
+    bytes: Range<u64>,
+}
+
+impl Log {
+    /// Prepares a read that will not wait for the disk. Not blocking.
+    pub fn cached_read(self: &Arc<Self>, mut request: ReadRequest) -> Option<CachedRead> {
+        let generation = self.generation();
+        let log_end = self.log_end_offset();
+        request.upper = request.upper.min(log_end);
+        if self.has_failed() || !(self.log_start_offset()..request.upper).contains(&request.from) {
+            return None;
+        }
+        let segments = self.segments.load();
+        let segment = Arc::clone(&segments[Self::segment_index(&segments, request.from)?]);
+        let hint = self
+            .read_hints
+            .lock()
+            .find(generation, segment.id(), request.from);
+        let bytes = hint.or_else(|| segment.position_if_known(request.from))?..segment.size();
+        (!bytes.is_empty()).then(|| CachedRead {
+            log: Arc::clone(self),
+            request,
+            generation,
+            log_end,
+            segments: Arc::clone(&segments),
+            segment,
+            bytes,
+        })
+    }
+}
+
+impl CachedRead {
+    /// About how many bytes it will find.
+    pub fn size(&self) -> usize {
+        self.left().min(self.request.max_bytes)
+    }
+
+    /// The batches, and the offset after them. Not blocking.
+    pub fn records(&self, transfer: Transfer) -> Option<(Records, Offset)> {
+        let file = self.segment.file_if_open()?;
+        let in_file = (transfer == Transfer::ZeroCopy).then(|| self.locate(&file));
+        let found = in_file.flatten().or_else(|| self.copy(&file))?;
+        self.is_current().then_some(found)
+    }
+
+    /// The aborted transactions that reach into the records, which end before `next`. Not blocking.
+    pub fn aborted(&self, next: Offset) -> Option<Vec<AbortedTransaction>> {
+        aborted_in_memory(&self.segments, self.request.from, next).filter(|_| self.is_current())
+    }
+
+    /// Finds verified batches by their headers alone, which also shows that their pages are there.
+    fn locate(&self, file: &File) -> Option<(Records, Offset)> {
+        if self.size() < FILE_BYTES_MIN {
+            return None;
+        }
+        let (request, start) = (&self.request, self.bytes.start);
+        let verified = self
+            .log
+            .verified
+            .lock()
+            .end(self.version(), start, Instant::now());
+        let (mut bytes, mut next, mut headers) = (start..start, request.from, 0);
+        while bytes.end < self.bytes.end && next < request.upper {
+            let worth_reading = (HEADERS_MIN + (bytes.end - start) / BYTES_PER_HEADER).min(HEADERS_MAX);
+            headers += 1;
+            if headers > worth_reading {
+                return None;
+            }
+            let header = self.header_at(file, bytes.end)?;
+            let end = bytes.end + header.size as u64;
+            let is_wanted = header.last_offset() >= request.from;
+            let fits =
+                end - bytes.start <= request.max_bytes as u64 || (bytes.is_empty() && request.min_one_batch);
+            if is_wanted && (!fits || header.last_offset() >= request.upper) {
+                break;
+            }
+            // An index that leads past the wanted offset looks like a gap: the plain read tells them apart.
+            if end > verified || (bytes.end == start && header.base_offset > request.from) {
+                return None;
+            }
+            bytes.end = end;
+            if is_wanted {
+                next = header.next_offset();
+            } else {
+                bytes.start = end;
+            }
+        }
+        if bytes.is_empty() {
+            return None;
+        }
+        self.note_end(next, bytes.end);
+        let range = FileRange {
+            log: Arc::clone(&self.log),
+            generation: self.generation,
+            segment: Arc::clone(&self.segment),
+            bytes,
+        };
+        Some((Records::File(range), next))
+    }
+
+    fn header_at(&self, file: &File, position: u64) -> Option<BatchHeader> {
+        let mut header = [0; HEADER_LEN];
+        self.read(file, position, &mut header)?;
+        BatchHeader::parse_header(&header).ok()
+    }
+
+    fn copy(&self, file: &File) -> Option<(Records, Offset)> {
+        let start = self.bytes.start;
+        let limit = start
+            + self
+                .left()
+                .min(self.request.max_bytes.saturating_add(INDEX_SLACK)) as u64;
+        let len = (self
+            .segment
+            .read_end(start, limit, self.bytes.end, self.request.upper)
+            - start) as usize;
+        if len > COPY_BYTES_MAX {
+            return None;
+        }
+        let mut buffer = vec![0; len];
+        self.read(file, start, &mut buffer)?;
+        let window = Window {
+            request: &self.request,
+            upper: self.request.upper,
+            log_end: self.log_end,
+            left: self.left() as u64,
+            trusted: false,
+        };
+        match window.select(&buffer) {
+            Selection::Batches { range, next, .. } => {
+                let bytes = start + range.start as u64..start + range.end as u64;
+                self.note_end(next, bytes.end);
+                self.log.note_verified(&self.segment, self.generation, bytes);
+                Some((Records::Memory(Bytes::from(buffer).slice(range)), next))
+            }
+            Selection::Nothing => Some(self.nothing()),
+            Selection::Further { .. } | Selection::Lost | Selection::Damaged { .. } => None,
+        }
+    }
+
+    fn read(&self, file: &File, position: u64, buffer: &mut [u8]) -> Option<()> {
+        let read = read_if_cached(file, position, buffer);
+        if read.is_none() {
+            // What the kernel reads ahead from now on comes from the disk.
+            self.log.verified.lock().forget(self.version());
+        }
+        read
+    }
+
+    fn note_end(&self, offset: Offset, position: u64) {
+        let hint = Hint {
+            generation: self.generation,
+            segment: self.segment.id(),
+            offset,
+            position,
+        };
+        self.log.read_hints.lock().note(self.request.from, hint);
+    }
+
+    fn nothing(&self) -> (Records, Offset) {
+        (Records::Memory(Bytes::new()), self.request.from)
+    }
+
+    fn left(&self) -> usize {
+        (self.bytes.end - self.bytes.start) as usize
+    }
+
+    fn version(&self) -> SegmentVersion {
+        SegmentVersion {
+            segment: self.segment.id(),
+            generation: self.generation,
+        }
+    }
+
+    fn is_current(&self) -> bool {
+        self.log.generation() == self.generation
+    }
+}

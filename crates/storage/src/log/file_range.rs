@@ -1,0 +1,95 @@
+//! Batches that are sent straight from their segment's file, by `sendfile`.
+
+use std::{
+    fs::File,
+    io,
+    ops::Range,
+    os::{fd::BorrowedFd, unix::fs::FileExt},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+
+use super::{Log, page_cache::read_if_cached};
+use crate::segment::Segment;
+
+/// Whole batches, back to back, wherever they are.
+#[derive(Clone, Debug)]
+pub enum Records {
+    /// Read already.
+    Memory(Bytes),
+    /// Still in the page cache.
+    File(FileRange),
+}
+
+impl Records {
+    /// In bytes.
+    pub fn len(&self) -> usize {
+        match self {
+            Self::Memory(bytes) => bytes.len(),
+            Self::File(range) => range.remaining(),
+        }
+    }
+
+    /// Whether there is no batch.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+}
+
+/// Verified bytes of a segment that are yet to be sent. It holds no descriptor: clients that stop reading cannot use them up.
+///
+/// The peer has been promised a length by the time that anything here fails, so an error must end the connection.
+#[derive(Clone, Debug)]
+pub struct FileRange {
+    pub(super) log: Arc<Log>,
+    pub(super) generation: u64,
+    pub(super) segment: Arc<Segment>,
+    pub(super) bytes: Range<u64>,
+}
+
+impl FileRange {
+    /// Bytes that have not been sent.
+    pub fn remaining(&self) -> usize {
+        (self.bytes.end - self.bytes.start) as usize
+    }
+
+    /// Sends up to `max` bytes and returns how many. `None`: the file has been closed or its pages are gone, and
+    /// [`FileRange::read`] has to get them. Not blocking, unless the socket is.
+    pub fn send(&mut self, socket: BorrowedFd<'_>, max: usize) -> io::Result<Option<usize>> {
+        let len = self.remaining().min(max);
+        let ends = [self.bytes.start, self.bytes.start + len.saturating_sub(1) as u64];
+        let is_cached = |file: &Arc<File>| {
+            ends.iter()
+                .all(|&at| read_if_cached(file, at, &mut [0]).is_some())
+        };
+        let Some(file) = self.segment.file_if_open().filter(is_cached) else {
+            return Ok(None);
+        };
+        self.check_generation()?;
+        match rustix::fs::sendfile(socket, &file, Some(&mut self.bytes.start), len)? {
+            0 if len > 0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            sent => Ok(Some(sent)),
+        }
+    }
+
+    /// Takes up to `max` bytes the plain way. Blocks.
+    pub fn read(&mut self, max: usize) -> io::Result<Bytes> {
+        let mut buffer = vec![0; self.remaining().min(max)];
+        let file = self.segment.file().map_err(io::Error::other)?;
+        file.read_exact_at(&mut buffer, self.bytes.start)?;
+        self.check_generation()?;
+        self.bytes.start += buffer.len() as u64;
+        Ok(buffer.into())
+    }
+
+    fn check_generation(&self) -> io::Result<()> {
+        if self.log.generation() == self.generation && !self.log.is_closed() {
+            Ok(())
+        } else {
+            Err(io::Error::other(
+                "the log was truncated or closed while its records were sent",
+            ))
+        }
+    }
+}

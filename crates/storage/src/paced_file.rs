@@ -1,0 +1,62 @@
+//! Large files that are written beside a log whose every fsync somebody waits for.
+
+use std::{
+    fs::File,
+    io::{self, Write},
+};
+
+/// What a disk takes in a few milliseconds.
+pub(crate) const SYNC_STEP: usize = 1 << 20;
+
+/// A file that is synced as it grows, so that another file's fsync never queues behind all of it. The last step is the owner's
+/// to sync.
+#[derive(Debug)]
+pub struct PacedFile {
+    file: File,
+    unsynced: usize,
+}
+
+impl PacedFile {
+    /// Writes to `file`.
+    pub fn new(file: File) -> Self {
+        Self { file, unsynced: 0 }
+    }
+
+    /// Makes all of it durable.
+    pub fn sync_all(&self) -> io::Result<()> {
+        self.file.sync_all()
+    }
+}
+
+impl Write for PacedFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.unsynced == SYNC_STEP {
+            self.file.sync_data()?;
+            self.unsynced = 0;
+        }
+        let written = self
+            .file
+            .write(&bytes[..bytes.len().min(SYNC_STEP - self.unsynced)])?;
+        self.unsynced += written;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_write_arrives_whole_with_only_its_end_unsynced() {
+        let place = tempfile::NamedTempFile::new().expect("a file");
+        let mut file = PacedFile::new(place.reopen().expect("open"));
+        let bytes: Vec<u8> = (0..2 * SYNC_STEP + 7).map(|at| (at % 251) as u8).collect();
+        file.write_all(&bytes).expect("written");
+        assert_eq!(file.unsynced, 7);
+        assert!(std::fs::read(place.path()).expect("read") == bytes);
+    }
+}

@@ -1,0 +1,167 @@
+//! Reads from the page cache and `sendfile`, judged by the plain read.
+
+mod support;
+
+use std::{
+    fs::File,
+    io::{IoSliceMut, Read, Seek},
+    os::{fd::AsFd, unix::fs::FileExt},
+    sync::Arc,
+};
+
+use proptest::prelude::*;
+use protocol::Offset;
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
+use storage::{FileRange, Log, LogConfig, ReadRequest, Records, Transfer};
+use support::*;
+
+const ALL: ReadRequest = ReadRequest {
+    from: Offset::ZERO,
+    upper: Offset(i64::MAX),
+    max_bytes: 1 << 20,
+    min_one_batch: true,
+};
+
+fn cached(log: &Arc<Log>, request: ReadRequest) -> Option<(Records, Offset)> {
+    log.cached_read(request)?.records(Transfer::ZeroCopy)
+}
+
+fn in_file(log: &Arc<Log>) -> FileRange {
+    match cached(log, ALL) {
+        Some((Records::File(range), _)) => range,
+        _ => panic!("large batches that were just verified stay in their file"),
+    }
+}
+
+/// What a peer would get.
+fn sent(records: Records) -> Vec<u8> {
+    let mut range = match records {
+        Records::Memory(bytes) => return bytes.to_vec(),
+        Records::File(range) => range,
+    };
+    let (mut peer, mut bytes) = (tempfile::tempfile().expect("a file"), Vec::new());
+    while range.remaining() > 0 {
+        range.send(peer.as_fd(), 50_000).expect("sent").expect("cached");
+    }
+    peer.rewind()
+        .and_then(|()| peer.read_to_end(&mut bytes))
+        .expect("read");
+    bytes
+}
+
+fn first_segment(log: &Log) -> File {
+    let path = log.dir().join("00000000000000000000.log");
+    File::options().read(true).write(true).open(path).expect("there")
+}
+
+/// Three large batches. `None` on a file system without `RWF_NOWAIT`, which leaves every read to the plain way.
+fn filled() -> Option<TestLog> {
+    let test = TestLog::new(LogConfig::default());
+    for _ in 0..3 {
+        lead(&test, batch(1, 100_000), 0);
+    }
+    let probe = preadv2(
+        first_segment(&test),
+        &mut [IoSliceMut::new(&mut [0])],
+        0,
+        ReadWriteFlags::NOWAIT,
+    );
+    if probe == Err(Errno::OPNOTSUPP) {
+        assert!(cached(&Arc::new(test.log), ALL).is_none());
+        return None;
+    }
+    Some(test)
+}
+
+#[test]
+fn after_a_restart_bytes_are_verified_before_they_are_sent_unseen() {
+    let Some(test) = filled() else { return };
+    test.close(true).expect("closed");
+    let (test, _) = test.reopen(clean(0));
+    let log = Arc::new(test.log);
+    first_segment(&log)
+        .write_all_at(b"rot", 250_000)
+        .expect("damaged");
+    let sound = read(&log, 0);
+    assert_eq!(sound.next_offset, Offset(2));
+    assert!(sent(cached(&log, ALL).expect("cached").0) == sound.bytes);
+    assert!(
+        cached(
+            &log,
+            ReadRequest {
+                from: Offset(2),
+                ..ALL
+            }
+        )
+        .is_none()
+    );
+    let verified = cached(
+        &log,
+        ReadRequest {
+            upper: Offset(2),
+            ..ALL
+        },
+    );
+    assert!(matches!(verified, Some((Records::File(_), Offset(2)))));
+}
+
+#[test]
+fn what_was_truncated_meanwhile_is_neither_found_nor_sent() {
+    let Some(test) = filled() else { return };
+    let log = Arc::new(test.log);
+    let (prepared, mut range) = (log.cached_read(ALL).expect("prepared"), in_file(&log));
+    log.truncate_to(Offset(2)).expect("truncated");
+    lead(&log, batch(1, 100_000), 1);
+    assert!(prepared.records(Transfer::Copy).is_none());
+    assert!(prepared.records(Transfer::ZeroCopy).is_none());
+    assert!(
+        range
+            .send(tempfile::tempfile().expect("a file").as_fd(), 100)
+            .is_err()
+    );
+    assert!(range.read(100).is_err());
+}
+
+#[test]
+fn a_range_keeps_no_file_open_and_goes_on_after_a_plain_read() {
+    let Some(test) = filled() else { return };
+    let log = Arc::new(test.log);
+    let (expected, mut range) = (read(&log, 0).bytes, in_file(&log));
+    for _ in 0..3 {
+        log.roll(0).expect("rolled");
+        lead(&log, batch(1, 1), 0);
+        log.flush().expect("flushed");
+    }
+    let peer = tempfile::tempfile().expect("a file");
+    assert_eq!(range.send(peer.as_fd(), 100).expect("no error"), None);
+    let first = range.read(100).expect("opened again").to_vec();
+    assert!([first, sent(Records::File(range))].concat() == expected);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    /// Either of the two may stop a few batches earlier, by what it knows of the index.
+    #[test]
+    fn a_cached_read_agrees_with_the_plain_one(
+        batches in prop::collection::vec((0..2_i64, 1..4_usize, prop_oneof![1..200_usize, 5_000..40_000_usize]), 1..30),
+        reads in prop::collection::vec((0..60_i64, 1..60_i64, 1..400_000_usize, any::<bool>()), 40),
+    ) {
+        let test = TestLog::new(LogConfig { segment_bytes: 500_000, ..LogConfig::default() });
+        let log = Arc::new(test.log);
+        for (gap, count, len) in batches {
+            log.append_as_follower(placed(log.log_end_offset().0 + gap, 0, count, len))?;
+        }
+        for (from, span, max_bytes, min_one_batch) in reads {
+            let request = ReadRequest { from: Offset(from), upper: Offset(from + span), max_bytes, min_one_batch };
+            let Some((records, next)) = cached(&log, request) else { continue };
+            let (bytes, plain) = (sent(records), log.read(request)?.bytes);
+            let found = headers(&bytes.clone().into());
+            prop_assert_eq!(bytes.is_empty(), plain.is_empty());
+            prop_assert!(bytes.starts_with(&plain) || plain.starts_with(&bytes));
+            prop_assert!(bytes.len() <= max_bytes || (min_one_batch && found.len() == 1));
+            prop_assert_eq!(next.0, found.last().map_or(from, |&(_, last, _)| last + 1));
+            prop_assert!(next <= request.upper);
+        }
+    }
+}
