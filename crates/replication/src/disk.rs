@@ -8,9 +8,9 @@
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::thread::JoinHandle;
+use std::thread::{JoinHandle, Thread};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use crate::metric_names;
@@ -28,6 +28,19 @@ const JOBS_PER_TURN: usize = 16;
 const JOBS_PER_STRAND_MAX: usize = 4096;
 
 type Job = Box<dyn FnOnce() + Send>;
+type StrandJob = Box<dyn FnOnce() -> Option<Epilogue> + Send>;
+
+/// What a strand's job leaves to be done that needs no order.
+pub(crate) type Epilogue = Box<dyn FnOnce(Blocking)>;
+
+/// Whether an [`Epilogue`] may wait for the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Blocking {
+    /// Its strand has been let go, and half of the pool is idle.
+    Allowed,
+    /// Other jobs need the thread.
+    Forbidden,
+}
 
 enum Task {
     Job(Job),
@@ -37,12 +50,14 @@ enum Task {
 #[derive(Default)]
 struct Ready {
     tasks: VecDeque<Task>,
+    /// Threads that sleep. The last one is woken first: its stack and its allocator's memory are still in the caches.
+    idle: Vec<Thread>,
     closed: bool,
 }
 
 struct PoolShared {
     ready: Mutex<Ready>,
-    wake: Condvar,
+    threads: usize,
     jobs_max: usize,
 }
 
@@ -53,7 +68,7 @@ struct StrandQueue {
 
 #[derive(Default)]
 struct StrandState {
-    jobs: VecDeque<Job>,
+    jobs: VecDeque<StrandJob>,
     /// Whether the strand is in the pool's queue, on one of its threads, or parked.
     scheduled: bool,
     /// Somebody holds the strand: no job begins.
@@ -93,7 +108,7 @@ impl DiskPool {
     pub(crate) fn new(name: &str, threads: usize, jobs_max: usize) -> std::io::Result<Self> {
         let shared = Arc::new(PoolShared {
             ready: Mutex::default(),
-            wake: Condvar::new(),
+            threads: threads.max(1),
             jobs_max,
         });
         let pool = Self {
@@ -133,8 +148,7 @@ impl DiskPool {
 
     /// Lets what is queued run, refuses more, and waits for the threads to end. Blocks.
     pub(crate) fn shutdown(&self) {
-        self.shared.ready.lock().closed = true;
-        self.shared.wake.notify_all();
+        self.shared.close();
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
             if thread.join().is_err() {
@@ -147,30 +161,33 @@ impl DiskPool {
 impl Drop for DiskPool {
     fn drop(&mut self) {
         // The threads end by themselves; whoever wants to wait for them calls `shutdown`.
-        self.shared.ready.lock().closed = true;
-        self.shared.wake.notify_all();
+        self.shared.close();
     }
 }
 
 impl PoolShared {
     fn push_job(&self, job: Job) -> Result<(), DiskBusy> {
-        let mut ready = self.ready.lock();
+        let ready = self.ready.lock();
         if ready.closed || ready.tasks.len() >= self.jobs_max {
             metrics::counter!(metric_names::DISK_BUSY).increment(1);
             return Err(DiskBusy);
         }
-        ready.tasks.push_back(Task::Job(job));
-        drop(ready);
-        self.wake.notify_one();
+        push_task(ready, Task::Job(job));
         Ok(())
     }
 
     fn push_strand(&self, strand: Arc<StrandQueue>) {
-        self.ready.lock().tasks.push_back(Task::Strand(strand));
-        self.wake.notify_one();
+        push_task(self.ready.lock(), Task::Strand(strand));
+    }
+
+    fn close(&self) {
+        let mut ready = self.ready.lock();
+        ready.closed = true;
+        ready.idle.iter().for_each(Thread::unpark);
     }
 
     fn work(&self) {
+        let me = std::thread::current();
         loop {
             let task = {
                 let mut ready = self.ready.lock();
@@ -181,7 +198,10 @@ impl PoolShared {
                     if ready.closed {
                         return;
                     }
-                    self.wake.wait(&mut ready);
+                    ready.idle.push(me.clone());
+                    MutexGuard::unlocked(&mut ready, std::thread::park);
+                    // It may have woken by itself.
+                    ready.idle.retain(|thread| thread.id() != me.id());
                 }
             };
             match task {
@@ -207,23 +227,51 @@ impl PoolShared {
                     }
                 }
             };
-            run(job);
+            if let Some(epilogue) = run(job) {
+                let half_is_idle = self.ready.lock().idle.len() * 2 >= self.threads;
+                if half_is_idle && strand.release_if_empty() {
+                    return run(|| epilogue(Blocking::Allowed));
+                }
+                run(|| epilogue(Blocking::Forbidden));
+            }
         }
         self.push_strand(strand);
     }
 }
 
+impl StrandQueue {
+    /// Whether no job waits; the next one then gets a thread of its own.
+    fn release_if_empty(&self) -> bool {
+        let mut state = self.state.lock();
+        state.scheduled = !state.jobs.is_empty();
+        !state.scheduled
+    }
+}
+
+fn push_task(mut ready: MutexGuard<'_, Ready>, task: Task) {
+    ready.tasks.push_back(task);
+    let idle = ready.idle.pop();
+    drop(ready);
+    if let Some(thread) = idle {
+        thread.unpark();
+    }
+}
+
 /// A job that panics takes neither its thread nor its strand with it; whoever waits for its result
 /// sees that there is none.
-fn run(job: Job) {
-    if catch_unwind(AssertUnwindSafe(job)).is_err() {
+fn run<T: Default>(job: impl FnOnce() -> T) -> T {
+    catch_unwind(AssertUnwindSafe(job)).unwrap_or_else(|_| {
         tracing::error!("a disk job panicked");
-    }
+        T::default()
+    })
 }
 
 impl Strand {
     /// Queues a job, unless too many wait.
-    pub(crate) fn submit(&self, job: impl FnOnce() + Send + 'static) -> Result<(), DiskBusy> {
+    pub(crate) fn submit(
+        &self,
+        job: impl FnOnce() -> Option<Epilogue> + Send + 'static,
+    ) -> Result<(), DiskBusy> {
         self.push(JOBS_PER_STRAND_MAX, Box::new(job))
     }
 
@@ -239,6 +287,7 @@ impl Strand {
             Box::new(move || {
                 // As in `DiskPool::run`.
                 let _ = done.send(job());
+                None
             }),
         )?;
         result.await.map_err(|_| DiskBusy)
@@ -255,7 +304,7 @@ impl Strand {
         .await
     }
 
-    fn push(&self, jobs_max: usize, job: Job) -> Result<(), DiskBusy> {
+    fn push(&self, jobs_max: usize, job: StrandJob) -> Result<(), DiskBusy> {
         if self.pool.ready.lock().closed {
             return Err(DiskBusy);
         }
@@ -309,11 +358,33 @@ mod tests {
                     assert_eq!(running.fetch_add(1, Ordering::SeqCst), 0);
                     seen.lock().push(i);
                     running.fetch_sub(1, Ordering::SeqCst);
+                    Some(Box::new(|_| std::thread::yield_now()))
                 })
                 .unwrap();
         }
         strand.run(|| ()).await.unwrap();
         assert_eq!(*seen.lock(), (0..200).collect::<Vec<_>>());
+        pool.shutdown();
+    }
+
+    #[tokio::test]
+    async fn epilogues_that_block_leave_their_strand_and_half_of_the_pool_to_others() {
+        let pool = DiskPool::new("test-disk", 4, 16).unwrap();
+        let (strand, mut blocked) = (pool.strand(), Vec::new());
+        for expected in [Blocking::Allowed, Blocking::Allowed, Blocking::Forbidden] {
+            while pool.shared.ready.lock().idle.len() < 4 - blocked.len() {
+                std::thread::yield_now();
+            }
+            let ((tell, told), (release, released)) = (oneshot::channel(), oneshot::channel::<()>());
+            let epilogue = move |blocking| {
+                tell.send(blocking).unwrap();
+                let _ = released.blocking_recv();
+            };
+            strand.submit(|| Some(Box::new(epilogue))).unwrap();
+            assert_eq!(told.await, Ok(expected));
+            blocked.push(release);
+        }
+        drop(blocked);
         pool.shutdown();
     }
 
@@ -328,7 +399,12 @@ mod tests {
             for i in 0..20 {
                 let (seen, entry) = (Arc::clone(&seen), round * 20 + i);
                 expected.push(entry);
-                strand.submit(move || seen.lock().push(entry)).unwrap();
+                strand
+                    .submit(move || {
+                        seen.lock().push(entry);
+                        None
+                    })
+                    .unwrap();
             }
             // Other strands go on, on the same threads.
             other.run(|| ()).await.unwrap();
@@ -347,10 +423,15 @@ mod tests {
         let held = gate.lock();
         let strand = pool.strand();
         let blocked = Arc::clone(&gate);
-        strand.submit(move || drop(blocked.lock())).unwrap();
+        strand
+            .submit(move || {
+                drop(blocked.lock());
+                None
+            })
+            .unwrap();
         let mut refused = 0;
         for _ in 0..JOBS_PER_STRAND_MAX + 10 {
-            refused += usize::from(strand.submit(|| ()).is_err());
+            refused += usize::from(strand.submit(|| None).is_err());
         }
         // The first job may or may not have left the queue already.
         assert!((10..=11).contains(&refused), "{refused}");

@@ -15,6 +15,7 @@
 //!                  leader epoch, from the first advance of that epoch on
 //! ```
 
+mod bulk_queue;
 mod change_log;
 mod disk;
 mod error;
@@ -27,10 +28,12 @@ mod partition;
 mod shared;
 mod state;
 pub mod streams;
+mod sweep;
 mod throttles;
 mod time;
 mod waiters;
 
+pub use bulk_queue::BulkQueue;
 pub use error::{AppendRefused, FetchRefused, ReadRefused, ReplicaError, RoleError};
 pub use exchange::{
     AlterIsr, AlteredPartition, AssignError, DirectoryChannel, FetchVerdict, FollowerCondition,

@@ -127,6 +127,11 @@ impl ReplicaManager {
         debug_assert!(first, "followers are named once");
     }
 
+    /// Where large reads take turns; whoever else moves many bytes on this broker's workers queues with them.
+    pub fn bulk_queue(&self) -> &crate::BulkQueue {
+        &self.shared.bulk
+    }
+
     /// The broker's id.
     pub fn broker_id(&self) -> BrokerId {
         self.shared.broker
@@ -174,11 +179,18 @@ impl ReplicaManager {
     /// and leadership.
     pub fn failed_replicas(&self) -> Vec<TopicPartition> {
         let partitions = self.partitions.read();
-        let failed = partitions.iter().filter(|(_, hosted)| match hosted {
-            Hosted::Online(partition) => partition.is_failed(),
-            Hosted::Offline => true,
+        let mut failed = self.shared.failed.lock();
+        failed.retain(|tp| match partitions.get(tp) {
+            Some(Hosted::Online(partition)) => partition.is_failed(),
+            Some(Hosted::Offline) => true,
+            None => false,
         });
-        failed.map(|(&tp, _)| tp).collect()
+        failed.iter().copied().collect()
+    }
+
+    /// How many of so many partitions one tick looks at.
+    pub(crate) fn share_of_tick(&self, partitions: usize) -> usize {
+        crate::sweep::share(partitions, self.lag_max)
     }
 
     /// The offset that retention may not pass; `None` where the replica is not here or not usable.

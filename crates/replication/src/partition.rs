@@ -50,7 +50,7 @@ use crate::{
     AlterIsr, AppendRefused, Effects, EpochLookup, Facts, LogView, PartitionState, Position,
     ProgressListener, RoleError,
     change_log::log_change,
-    disk::Strand,
+    disk::{Blocking, Strand},
     listeners::{Interest, Listeners, Subscription},
     metric_names,
     shared::Shared,
@@ -307,10 +307,7 @@ impl Partition {
             due.send();
         }
         if after.flush {
-            self.shared
-                .logs
-                .flusher()
-                .request(self.log.load_full(), self.this());
+            self.flush(Blocking::Forbidden);
         }
         if after.high_watermark_moved {
             self.listeners.tell(self.tp, Interest::HighWatermark);
@@ -321,6 +318,14 @@ impl Partition {
         }
         if let Some(change) = after.propose {
             self.propose(change);
+        }
+    }
+
+    fn flush(&self, blocking: Blocking) {
+        let (flusher, log) = (self.shared.logs.flusher(), self.log.load_full());
+        match blocking {
+            Blocking::Allowed => flusher.run_or_request(log, self.this()),
+            Blocking::Forbidden => flusher.request(log, self.this()),
         }
     }
 
@@ -338,6 +343,7 @@ impl Partition {
             metric_names::ISR_SHRINKS
         };
         metrics::counter!(metric).increment(1);
+        self.want_next_tick();
         log_change!(self, InSyncSet, ?change, "proposing an ISR change");
         let answer = self.shared.isr_channel.propose(self.tp, change.clone());
         let partition = self.this();
@@ -361,13 +367,21 @@ impl Partition {
     pub(crate) fn tick(&self) {
         self.storage_failed_if_dead();
         let mut after = After::default();
-        {
+        let proposes = {
             let mut core = self.core.lock();
             core.event(self, &mut after, PartitionState::on_tick);
             // A flush that failed for want of space or descriptors is tried again.
             after.flush = core.durable < core.end;
+            core.state.leader().is_ok_and(|leader| leader.isr().is_pending())
+        };
+        if proposes {
+            self.want_next_tick();
         }
         self.carry_out(after);
+    }
+
+    fn want_next_tick(&self) {
+        self.shared.retrying.lock().insert(self.tp);
     }
 
     /// Is told of every move of the partition: its log end, durable offset, high watermark, role.
@@ -398,6 +412,7 @@ impl FlushListener for Partition {
             self.storage_failed_if_dead();
             if matches!(&error, FlushFailed::Storage(error) if error.is_exhaustion()) {
                 self.core.lock().room.refuses_flushes = true;
+                self.want_next_tick();
                 // Its leader is told, and need not wait for it.
                 self.listeners.tell(self.tp, Interest::Log);
             }

@@ -1,17 +1,19 @@
 //! What all partitions of a broker have in common.
 
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
 use metadata::ClusterImage;
-use protocol::{BrokerEpoch, BrokerId};
+use parking_lot::Mutex;
+use protocol::{BrokerEpoch, BrokerId, TopicPartition};
 use storage::LogManager;
 use tokio::sync::watch;
 
 use crate::{
-    DirectoryChannel, Followers, IsrChannel, Now,
+    BulkQueue, DirectoryChannel, Followers, IsrChannel, Now,
     change_log::ChangeLog,
     disk::{DiskBusy, DiskPool},
     partition::TailBudget,
@@ -30,6 +32,8 @@ pub(crate) struct Shared {
     pub(crate) writes: DiskPool,
     /// Reads, which may be cold and slow and never hold up a write.
     pub(crate) reads: DiskPool,
+    /// For large reads that the page cache answers on a worker.
+    pub(crate) bulk: BulkQueue,
     pub(crate) isr_channel: Arc<dyn IsrChannel>,
     /// For tasks that are started from disk threads.
     pub(crate) runtime: tokio::runtime::Handle,
@@ -47,6 +51,10 @@ pub(crate) struct Shared {
     directories: OnceLock<Arc<dyn DirectoryChannel>>,
     /// Counts replicas and log directories that failed.
     pub(crate) failures: watch::Sender<u64>,
+    /// Replicas that have failed, and perhaps been replaced since: noted after the fact, and before anybody is told.
+    pub(crate) failed: Mutex<HashSet<TopicPartition>>,
+    /// Replicas that may have something to try again: the next tick is for them, whoever's turn it is.
+    pub(crate) retrying: Mutex<HashSet<TopicPartition>>,
     /// What is logged of changes.
     pub(crate) changes: ChangeLog,
     started: Instant,
@@ -65,6 +73,7 @@ impl Shared {
             logs,
             writes,
             reads,
+            bulk: BulkQueue::default(),
             isr_channel,
             runtime,
             tails: Arc::default(),
@@ -76,6 +85,8 @@ impl Shared {
             followers: OnceLock::new(),
             directories: OnceLock::new(),
             failures: watch::Sender::default(),
+            failed: Mutex::default(),
+            retrying: Mutex::default(),
             changes: ChangeLog::default(),
             started: Instant::now(),
         }

@@ -260,6 +260,7 @@ impl ReplicaManager {
                 Err(error) => {
                     tracing::error!(topic = %topic.name, partition = %tp.partition, %error, "replica is offline");
                     self.partitions.write().insert(tp, Hosted::Offline);
+                    self.shared.failed.lock().insert(tp);
                     return;
                 }
             },

@@ -11,13 +11,18 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::{Hosted, ReplicaManager};
-use crate::{Partition, ReplicaRole, metric_names};
-
-/// Between two looks at the replicas, at most; half of the allowed lag where that is less.
-const TICK_MAX: Duration = Duration::from_millis(500);
+use crate::{Partition, ReplicaRole, metric_names, sweep::TICK};
 
 /// High watermarks are noted every so many ticks.
 const TICKS_PER_NOTE: u32 = 10;
+
+/// The ticks in which each replica has its turn once.
+#[derive(Debug, Default)]
+struct Round {
+    waiting: Vec<TopicPartition>,
+    /// How many of them a tick takes.
+    share: usize,
+}
 
 /// Ticks the manager's replicas until it is gone or told to stop. Those in a log directory that fails are
 /// taken offline at once.
@@ -29,9 +34,10 @@ pub(super) async fn keep_up(
     let Some(lag_max) = manager.upgrade().map(|manager| manager.lag_max) else {
         return;
     };
-    let mut clock = tokio::time::interval((lag_max / 2).clamp(Duration::from_millis(10), TICK_MAX));
+    let mut clock = tokio::time::interval((lag_max / 2).clamp(Duration::from_millis(10), TICK));
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut tick: u32 = 0;
+    let mut round = Round::default();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -47,12 +53,9 @@ pub(super) async fn keep_up(
         let Some(manager) = manager.upgrade() else {
             return;
         };
-        let partitions = manager.partitions();
-        for partition in &partitions {
-            partition.tick();
-        }
+        manager.tick(&mut round);
         if tick.is_multiple_of(TICKS_PER_NOTE) {
-            manager.report(&partitions);
+            manager.report(&manager.partitions());
             manager.note_high_watermarks();
             manager.shared.changes.tell_unsaid();
         }
@@ -61,6 +64,23 @@ pub(super) async fn keep_up(
 }
 
 impl ReplicaManager {
+    /// Ticks those who asked for it, and a share of those who have not had their turn in this round.
+    fn tick(&self, round: &mut Round) {
+        if round.waiting.is_empty() {
+            round.waiting.extend(self.partitions.read().keys());
+            round.share = self.share_of_tick(round.waiting.len());
+        }
+        let mut due = std::mem::take(&mut *self.shared.retrying.lock());
+        due.extend(
+            round
+                .waiting
+                .drain(round.waiting.len().saturating_sub(round.share)..),
+        );
+        for partition in due.into_iter().filter_map(|tp| self.partition(tp).ok()) {
+            partition.tick();
+        }
+    }
+
     fn report(&self, partitions: &[Arc<Partition>]) {
         let offline = {
             let hosted = self.partitions.read();

@@ -10,7 +10,9 @@ use tokio::time::Instant;
 
 use super::{After, Partition, tail::Piece};
 use crate::{
-    AppendRefused, PartitionState, RoleError, metric_names,
+    AppendRefused, PartitionState, RoleError,
+    disk::Epilogue,
+    metric_names,
     shared::Shared,
     waiters::{AppendResult, Due, Reply},
 };
@@ -121,9 +123,13 @@ impl Partition {
                 let (partition, slot) = (self.this(), Arc::new(parking_lot::Mutex::new(Some(stub))));
                 let filled = Arc::clone(&slot);
                 let queued = self.strand.submit(move || {
-                    if let Some(stub) = filled.lock().take() {
-                        partition.append_now(origin, request, stub);
-                    }
+                    let stub = filled.lock().take()?;
+                    let mut after = After::default();
+                    partition.append_now(origin, request, stub, &mut after);
+                    // Followers hear of the records before this disk is waited for.
+                    let flush = std::mem::take(&mut after.flush);
+                    partition.carry_out(after);
+                    flush.then(|| -> Epilogue { Box::new(move |blocking| partition.flush(blocking)) })
                 });
                 if queued.is_err()
                     && let Some(stub) = slot.lock().take()
@@ -136,7 +142,7 @@ impl Partition {
     }
 
     /// On the strand.
-    fn append_now(&self, origin: Origin, request: ProduceAppend, stub: Stub) {
+    fn append_now(&self, origin: Origin, request: ProduceAppend, stub: Stub, after: &mut After) {
         let admitted = admit(&self.core.lock().state, request.acks, request.leader_epoch);
         let epoch = match admitted {
             Ok(epoch) => epoch,
@@ -152,7 +158,6 @@ impl Partition {
             log_append_time: request.log_append_time,
             origin,
         });
-        let mut after = After::default();
         let mut piece = None;
         let (first_offset, until, log_append_time) = match appended {
             Ok(AppendOutcome::Appended(info)) => {
@@ -178,7 +183,7 @@ impl Partition {
         };
         {
             let mut core = self.core.lock();
-            core.refresh(&self.log.load(), &mut after);
+            core.refresh(&self.log.load(), after);
             after.due.push(Due::new(stub.appended, Ok(result)));
             // This broker may have given up its leaderships while the disk was busy.
             match core.state.check_append(Some(epoch)) {
@@ -190,14 +195,13 @@ impl Partition {
                     match acks {
                         Acks::None => after.due.push(Due::new(stub.done, Ok(result))),
                         Acks::Leader => core.durable_here.wait(until, result, stub.done),
-                        Acks::All => core.wait_committed(until, result, stub.done, &mut after),
+                        Acks::All => core.wait_committed(until, result, stub.done, after),
                     }
-                    core.durable_moved(&self.log.load(), &mut after);
-                    core.event(self, &mut after, PartitionState::on_log_progress);
+                    core.durable_moved(&self.log.load(), after);
+                    core.event(self, after, PartitionState::on_log_progress);
                 }
             }
         }
-        self.carry_out(after);
     }
 
     /// Whether this replica leads others.

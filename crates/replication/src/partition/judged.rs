@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use storage::Log;
+use storage::{CachedRead, Log, ReadRequest};
 
 use super::Partition;
 use crate::disk::DiskBusy;
@@ -16,6 +16,14 @@ use crate::disk::DiskBusy;
 pub(super) struct Judged {
     log: Arc<Log>,
     generation: u64,
+}
+
+impl Judged {
+    /// A read of this history from the page cache; it sees to later cuts itself.
+    pub(super) fn cached_read(&self, request: ReadRequest) -> Option<CachedRead> {
+        let read = self.log.cached_read(request)?;
+        (self.log.generation() == self.generation).then_some(read)
+    }
 }
 
 /// The log was cut after a read was allowed: only a follower's is, so the replica's role has changed too.

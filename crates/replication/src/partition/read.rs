@@ -2,9 +2,14 @@
 
 use bytes::Bytes;
 use protocol::{BrokerId, LeaderEpoch, Offset};
-use storage::{AbortedTransaction, CommittedRead, Log, ReadRequest, StorageError, TimestampedOffset};
+use storage::{
+    AbortedTransaction, CommittedRead, Log, ReadRequest, Records, StorageError, TimestampedOffset, Transfer,
+};
 
-use super::{Partition, judged::CutSince};
+use super::{
+    Partition,
+    judged::{CutSince, Judged},
+};
 use crate::{ReadRefused, RoleError};
 
 /// Which records a consumer may see.
@@ -47,9 +52,9 @@ pub struct EpochEnd {
 
 /// What a read found.
 #[derive(Clone, Debug)]
-pub struct FetchedRecords {
+pub struct FetchedRecords<R = Bytes> {
     /// Whole batches; the first may begin before the wanted offset. Empty where there is nothing yet.
-    pub records: Bytes,
+    pub records: R,
     /// The high watermark as of the read; `None` while a new leader has not reached the start of its
     /// epoch. What it remembers may lie before acknowledged records, and a client would take it for the
     /// end of the partition.
@@ -63,6 +68,29 @@ pub struct FetchedRecords {
     pub log_start_offset: Offset,
     /// Where the client's history and the log's part; there are no records then.
     pub diverging_epoch: Option<EpochEnd>,
+}
+
+impl<R> FetchedRecords<R> {
+    /// The same, with the records in another form.
+    pub fn map<T>(self, convert: impl FnOnce(R) -> T) -> FetchedRecords<T> {
+        FetchedRecords {
+            records: convert(self.records),
+            high_watermark: self.high_watermark,
+            last_stable_offset: self.last_stable_offset,
+            aborted: self.aborted,
+            log_start_offset: self.log_start_offset,
+            diverging_epoch: self.diverging_epoch,
+        }
+    }
+}
+
+/// What the log is asked for, and the history that allows it.
+struct AllowedRead {
+    read: ReadRequest,
+    isolation: Isolation,
+    judged: Judged,
+    /// There is no other replica.
+    sole: bool,
 }
 
 impl From<CutSince> for ReadRefused {
@@ -82,72 +110,117 @@ impl Isolation {
 }
 
 impl Partition {
-    /// Reads records for a client. Where nothing is there yet the answer is empty and comes without a
+    /// Reads records on a disk thread. Where nothing is there yet the answer is empty and comes without a
     /// visit to the disk: [`Partition::subscribe_high_watermark`] tells when to ask again.
     pub async fn read(&self, request: FetchRead) -> Result<FetchedRecords, ReadRefused> {
-        let (mut found, upper, sole, judged) = {
-            let core = self.core.lock();
-            let judged = self.judged();
-            let view = core.view(&self.log.load());
-            let committed = core.state.check_read(
-                request.from,
-                request.current_leader_epoch,
-                request.from_follower_ok,
-                view,
-            )?;
-            // A follower that knows less than its reader names no end: clients would take it for a truncation.
-            let settled = core.state.settled_high_watermark(None) != Err(ReadRefused::NotAvailable)
-                && (request.from <= committed || core.state.leader().is_ok());
-            let asked = request.last_fetched_epoch;
-            let stable = self.log.load().last_stable_offset(committed);
-            let found = FetchedRecords {
-                records: Bytes::new(),
-                high_watermark: settled.then_some(committed),
-                last_stable_offset: settled.then_some(stable),
-                aborted: Vec::new(),
-                log_start_offset: view.start,
-                diverging_epoch: asked.and_then(|asked| self.diverges(asked, request.from)),
-            };
-            let sole = core
-                .state
-                .leader()
-                .is_ok_and(|leader| leader.replicas().len() == 1);
-            let upper = match request.isolation {
-                Isolation::ReadUncommitted => committed,
-                Isolation::ReadCommitted => stable,
-            };
-            (found, upper, sole, judged)
-        };
-        if found.diverging_epoch.is_some() {
-            return Ok(found);
+        let (mut found, allowed) = self.allow(request)?;
+        if let Some(allowed) = allowed {
+            let CommittedRead { read, aborted } = self.read_disk(allowed).await?;
+            (found.records, found.aborted) = (read.bytes, aborted);
         }
-        if request.from >= upper || (request.max_bytes == 0 && !request.min_one_batch) {
-            return Ok(found);
+        Ok(found)
+    }
+
+    /// As [`Partition::read`], for consumers: what the page cache has needs no other thread, and so never waits behind cold
+    /// reads. Also returns the offset at which to go on.
+    pub async fn fetch(
+        &self,
+        request: FetchRead,
+        transfer: Transfer,
+    ) -> Result<(FetchedRecords<Records>, Offset), ReadRefused> {
+        let (found, allowed) = self.allow(request)?;
+        let (mut found, mut next) = (found.map(Records::Memory), request.from);
+        if let Some(allowed) = allowed {
+            (found.records, found.aborted, next) = match self.read_cache(&allowed, transfer).await {
+                Some(cached) => cached,
+                None => {
+                    let CommittedRead { read, aborted } = self.read_disk(allowed).await?;
+                    (Records::Memory(read.bytes), aborted, read.next_offset)
+                }
+            };
         }
-        let read = ReadRequest {
-            from: request.from,
-            upper,
-            max_bytes: request.max_bytes,
-            min_one_batch: request.min_one_batch,
+        Ok((found, next))
+    }
+
+    /// The answer without its records, and the read that gets them if there are any.
+    fn allow(&self, request: FetchRead) -> Result<(FetchedRecords, Option<AllowedRead>), ReadRefused> {
+        let core = self.core.lock();
+        let judged = self.judged();
+        let view = core.view(&self.log.load());
+        let committed = core.state.check_read(
+            request.from,
+            request.current_leader_epoch,
+            request.from_follower_ok,
+            view,
+        )?;
+        // A follower that knows less than its reader names no end: clients would take it for a truncation.
+        let settled = core.state.settled_high_watermark(None) != Err(ReadRefused::NotAvailable)
+            && (request.from <= committed || core.state.leader().is_ok());
+        let asked = request.last_fetched_epoch;
+        let stable = self.log.load().last_stable_offset(committed);
+        let found = FetchedRecords {
+            records: Bytes::new(),
+            high_watermark: settled.then_some(committed),
+            last_stable_offset: settled.then_some(stable),
+            aborted: Vec::new(),
+            log_start_offset: view.start,
+            diverging_epoch: asked.and_then(|asked| self.diverges(asked, request.from)),
         };
-        let read = move |log: &Log| match request.isolation {
+        let sole = core
+            .state
+            .leader()
+            .is_ok_and(|leader| leader.replicas().len() == 1);
+        let upper = match request.isolation {
+            Isolation::ReadUncommitted => committed,
+            Isolation::ReadCommitted => stable,
+        };
+        let has_records = found.diverging_epoch.is_none() && request.from < upper;
+        let wants_records = request.max_bytes > 0 || request.min_one_batch;
+        let allowed = AllowedRead {
+            read: ReadRequest {
+                from: request.from,
+                upper,
+                max_bytes: request.max_bytes,
+                min_one_batch: request.min_one_batch,
+            },
+            isolation: request.isolation,
+            judged,
+            sole,
+        };
+        Ok((found, (has_records && wants_records).then_some(allowed)))
+    }
+
+    async fn read_cache(
+        &self,
+        allowed: &AllowedRead,
+        transfer: Transfer,
+    ) -> Option<(Records, Vec<AbortedTransaction>, Offset)> {
+        let read = allowed.judged.cached_read(allowed.read)?;
+        self.shared.bulk.turn(read.size()).await;
+        let (records, next) = read.records(transfer)?;
+        let aborted = match allowed.isolation {
+            Isolation::ReadCommitted => read.aborted(next)?,
+            Isolation::ReadUncommitted => Vec::new(),
+        };
+        Some((records, aborted, next))
+    }
+
+    async fn read_disk(&self, allowed: AllowedRead) -> Result<CommittedRead, ReadRefused> {
+        let AllowedRead {
+            read,
+            isolation,
+            judged,
+            sole,
+        } = allowed;
+        let reading = self.read_judged(judged, move |log| match isolation {
             Isolation::ReadCommitted => log.read_committed(read),
             Isolation::ReadUncommitted => log.read(read).map(|read| CommittedRead {
                 read,
                 aborted: Vec::new(),
             }),
-        };
-        match self.read_judged(judged, read).await {
-            Err(_busy) => Err(ReadRefused::Busy),
-            Ok(outcome) => match outcome? {
-                Ok(outcome) => {
-                    found.records = outcome.read.bytes;
-                    found.aborted = outcome.aborted;
-                    Ok(found)
-                }
-                Err(error) => Err(self.read_refused(request.from, &error, sole)),
-            },
-        }
+        });
+        let outcome = reading.await.map_err(|_busy| ReadRefused::Busy)??;
+        outcome.map_err(|error| self.read_refused(read.from, &error, sole))
     }
 
     /// The in-sync followers from which a consumer could read on at an offset, each with how far it has the log. Only a

@@ -8,7 +8,7 @@ use storage::{AppendError, AppendInfo, Log, StorageError};
 use tokio::sync::oneshot;
 
 use super::{After, Partition};
-use crate::{Following, PartitionState, Position, ReplicaError, metric_names};
+use crate::{Following, PartitionState, Position, ReplicaError, disk::Blocking, metric_names};
 
 impl Partition {
     /// Whom the replica follows and from where; `None` where it leads, or nobody does.
@@ -47,10 +47,20 @@ impl Partition {
             let partition = self.this();
             // Where the queue is full the sender is dropped with the job.
             let _ = self.strand.submit(move || {
-                let appended =
-                    partition.append_sent(leader_epoch, previous, batches, high_watermark, log_start);
-                // A stream that has ended does not ask any more.
-                let _ = done.send(appended);
+                let mut after = After::default();
+                let appended = partition
+                    .append_sent(leader_epoch, previous, batches, high_watermark, &mut after)
+                    .and_then(|()| partition.follow_log_start(log_start));
+                Some(Box::new(move |blocking| {
+                    // First: the stream has nothing to tell its leader before, and wakes once for both.
+                    if std::mem::take(&mut after.flush) {
+                        let is_awaited = partition.log.load().config().syncs_before_ack();
+                        partition.flush(if is_awaited { blocking } else { Blocking::Forbidden });
+                    }
+                    partition.carry_out(after);
+                    // A stream that has ended does not ask any more.
+                    let _ = done.send(appended);
+                }))
             });
         }
         async move { result.await.unwrap_or(Err(ReplicaError::Busy)) }
@@ -76,7 +86,7 @@ impl Partition {
         previous: Offset,
         batches: Bytes,
         high_watermark: Offset,
-        log_start: Offset,
+        after: &mut After,
     ) -> Result<(), ReplicaError> {
         {
             let core = self.core.lock();
@@ -88,13 +98,13 @@ impl Partition {
                 });
             }
         }
-        let mut after = After::default();
         let appends = !batches.is_empty();
         let appended = if appends {
             check_epochs(&batches, epoch)?;
             append_following(&self.log.load(), previous, batches).map(|info| {
                 metrics::counter!(metric_names::REPLICATION_BYTES_IN).increment(info.bytes);
-                after.flush = info.flush_due;
+                after.flush =
+                    info.flush_due || self.log.load().is_worth_evicting(self.follower_cache_bytes());
                 after.moved = true;
             })
         } else {
@@ -108,16 +118,14 @@ impl Partition {
                 Err(error) => core.room.refuses_writes |= lacks_room(error),
             }
             // Also after an error: some of the batches may be in the log.
-            core.refresh(&self.log.load(), &mut after);
+            core.refresh(&self.log.load(), after);
             if core.state.check_follows(epoch).is_ok() {
-                core.event(self, &mut after, |state, facts| {
+                core.event(self, after, |state, facts| {
                     state.on_leader_high_watermark(high_watermark, facts)
                 });
             }
         }
-        self.carry_out(after);
-        appended.map_err(|error| self.replica_error(&error))?;
-        self.follow_log_start(log_start)
+        appended.map_err(|error| self.replica_error(&error))
     }
 
     /// The leader has deleted the beginning of its log: so does the follower, as far as what goes is
@@ -133,13 +141,20 @@ impl Partition {
             .map_err(|error| self.replica_error(&AppendError::Storage(error)))
     }
 
-    /// On a flush thread. Hardly anybody reads a follower's log, unless it is compacted: then the cleaner does, and a
-    /// coordinator that takes over.
+    /// After a flush.
     pub(super) fn spare_page_cache(&self) {
-        let log = self.log.load();
         let follows = self.core.lock().state.following().is_some();
-        if follows && !log.config().compact {
-            log.evict_behind(self.shared.follower_cache_bytes.load(Ordering::Relaxed));
+        if follows {
+            self.log.load().evict_behind(self.follower_cache_bytes());
+        }
+    }
+
+    /// Hardly anybody reads a follower's log, unless it is compacted: then the cleaner does, and a coordinator that takes over.
+    fn follower_cache_bytes(&self) -> u64 {
+        if self.log.load().config().compact {
+            u64::MAX
+        } else {
+            self.shared.follower_cache_bytes.load(Ordering::Relaxed)
         }
     }
 

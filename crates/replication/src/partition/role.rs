@@ -158,6 +158,7 @@ impl Partition {
             core.abandon_producers(RoleError::Failed, &mut after);
             after.high_watermark_moved = true;
         }
+        self.shared.failed.lock().insert(self.tp);
         tracing::error!(topic = %self.topic, partition = %self.tp.partition, "replica is offline");
         if let Some(followers) = self.shared.followers() {
             followers.update(self.tp, None);

@@ -145,6 +145,7 @@ impl Replication for LeaderService {
             heard: Instant::now(),
             sent: Instant::now(),
             resume_at: None,
+            reads_max: READS_MAX,
         };
         let stop = self.stop.clone();
         tokio::spawn(async move {
@@ -197,6 +198,10 @@ impl LeaderView for View {
             Duration::ZERO
         }
     }
+
+    fn share_of_heartbeat(&self, conversations: usize) -> usize {
+        self.partitions.share_of_heartbeat(conversations)
+    }
 }
 
 type ReadOutcome = (ReadOrder, Result<ReplicaRead, ErrorCode>);
@@ -212,6 +217,9 @@ struct StreamTask {
     sent: Instant,
     /// When partitions that keep to a rate are looked at again, where there are any.
     resume_at: Option<Instant>,
+    /// One, from when a rate is reached until the stream is idle: reads that begin together all pass the rate, and their burst
+    /// stands before producers' flushes at the follower.
+    reads_max: usize,
 }
 
 impl StreamTask {
@@ -269,6 +277,7 @@ impl StreamTask {
         if self.outbox.is_empty() && now >= self.sent + HEARTBEAT {
             self.view.follower.check(&self.view.partitions.image())?;
             self.outbox.push_heartbeat();
+            self.reads_max = READS_MAX;
         }
         if self.resume_at.take_if(|at| *at <= now).is_some() {
             self.state.resume();
@@ -331,7 +340,7 @@ impl StreamTask {
 
     /// Has the state give its orders, as far as there is room for what they bring.
     fn serve(&mut self) {
-        while self.reads.len() < READS_MAX
+        while self.reads.len() < self.reads_max
             && self.outbox.bytes() < OUTBOX_BYTES
             && self.outbox.news() < OUTBOX_NEWS / 2
         {
@@ -345,6 +354,7 @@ impl StreamTask {
             }
         }
         if let Some(wait) = self.state.take_wait() {
+            self.reads_max = 1;
             let at = Instant::now() + wait;
             self.resume_at = Some(self.resume_at.map_or(at, |earlier| earlier.min(at)));
         }

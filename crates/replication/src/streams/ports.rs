@@ -70,6 +70,11 @@ pub trait LeaderPartitions: Send + Sync {
         Duration::ZERO
     }
 
+    /// For how many of a stream's partitions one heartbeat counts.
+    fn share_of_heartbeat(&self, partitions: usize) -> usize {
+        partitions
+    }
+
     /// So many bytes were read to be sent to a follower that is catching up.
     fn sent(&self, _follower: BrokerId, _partition: TopicPartition, _bytes: u64) {}
 

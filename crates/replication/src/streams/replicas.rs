@@ -57,6 +57,10 @@ impl LeaderPartitions for ReplicaManager {
             .map_or(Duration::ZERO, |replica| replica.sends_after(follower))
     }
 
+    fn share_of_heartbeat(&self, partitions: usize) -> usize {
+        self.share_of_tick(partitions)
+    }
+
     fn sent(&self, follower: BrokerId, partition: TopicPartition, bytes: u64) {
         if let Ok(replica) = self.partition(partition) {
             replica.sent(follower, bytes);

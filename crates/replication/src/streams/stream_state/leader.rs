@@ -2,6 +2,7 @@
 //! allows it.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration, TopicPartition};
@@ -31,6 +32,11 @@ pub trait LeaderView {
     /// How long no records of the partition are sent to the follower, because its copy keeps to a rate; zero: they are.
     fn throttled_for(&self, _partition: TopicPartition) -> Duration {
         Duration::ZERO
+    }
+
+    /// For how many of so many conversations one heartbeat counts; they take turns.
+    fn share_of_heartbeat(&self, conversations: usize) -> usize {
+        conversations
     }
 }
 
@@ -103,6 +109,8 @@ pub struct LeaderStream {
     throttled: Vec<TopicPartition>,
     /// The least time that one of them has to wait, as of when it was looked at.
     wait: Option<Duration>,
+    /// The next heartbeat counts for the conversations after this one.
+    repeated_to: Option<TopicPartition>,
 }
 
 impl LeaderStream {
@@ -210,14 +218,18 @@ impl LeaderStream {
         }
     }
 
-    /// The follower is alive and stands where it stood: every conversation's last fetch again.
+    /// The follower is alive and stands where it stood: the last fetch again, of each conversation whose turn it is.
     pub fn on_heartbeat(&mut self, view: &dyn LeaderView) -> Vec<News> {
-        let open: Vec<_> = self
+        let from = self.repeated_to.map_or(Unbounded, Excluded);
+        let mut waiting = self
             .conversations
-            .iter()
+            .range((from, Unbounded))
             .filter(|(_, conversation)| !conversation.diverged)
-            .map(|(&partition, conversation)| (partition, conversation.generation, conversation.acked))
-            .collect();
+            .map(|(&partition, conversation)| (partition, conversation.generation, conversation.acked));
+        let share = view.share_of_heartbeat(self.conversations.len());
+        let open: Vec<_> = waiting.by_ref().take(share).collect();
+        let last = open.last().map(|&(partition, ..)| partition);
+        self.repeated_to = waiting.next().and(last);
         open.into_iter()
             .filter_map(|(partition, generation, acked)| {
                 self.judge(partition, generation, acked, false, view)

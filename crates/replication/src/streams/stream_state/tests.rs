@@ -3,14 +3,16 @@
 
 mod world;
 
-use proptest::prelude::*;
-use protocol::{ErrorCode, LeaderEpoch, Offset};
+use std::cell::RefCell;
 
-use self::world::{ACTS, Act, Done, Step, WINDOW, World, partition};
-use super::{Lane, Work};
-use crate::Now;
+use proptest::prelude::*;
+use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+
+use self::world::{ACTS, Act, Done, Models, Step, WINDOW, World, partition};
+use super::{Lane, LeaderView, Work};
 use crate::streams::model::Model;
 use crate::streams::wire::Content;
+use crate::{FetchVerdict, FollowerFetch, Leading, Now};
 
 fn act() -> impl Strategy<Value = Act> {
     prop_oneof![
@@ -336,4 +338,43 @@ fn a_log_is_not_cut_by_an_answer_from_before_it_was_mended() {
     world.assert_invariants();
     world.settle();
     world.with(0, |model| assert!(model.is_settled()));
+}
+
+/// Notes what is fetched.
+struct Noting<'a>(&'a Models, RefCell<Vec<TopicPartition>>);
+
+impl LeaderView for Noting<'_> {
+    fn fetch(&self, partition: TopicPartition, fetch: &FollowerFetch) -> Result<FetchVerdict, ErrorCode> {
+        self.1.borrow_mut().push(partition);
+        self.0.fetch(partition, fetch)
+    }
+
+    fn hear_room(&self, partition: TopicPartition, leader_epoch: LeaderEpoch, lacks_room: bool) {
+        self.0.hear_room(partition, leader_epoch, lacks_room);
+    }
+
+    fn positions(&self, partition: TopicPartition) -> Result<Leading, ErrorCode> {
+        self.0.positions(partition)
+    }
+
+    fn share_of_heartbeat(&self, conversations: usize) -> usize {
+        self.0.share_of_heartbeat(conversations)
+    }
+}
+
+#[test]
+fn heartbeats_count_for_every_conversation_in_turn() {
+    let mut world = World::new(5, Lane::InSync);
+    world.settle();
+    let mut leader = std::mem::take(&mut world.stream(Lane::InSync).leader);
+    let view = Noting(&world.models, RefCell::default());
+    for heartbeats in [3, 2] {
+        for _ in 0..heartbeats {
+            assert_eq!(leader.on_heartbeat(&view), []);
+        }
+        let mut repeated = view.1.take();
+        repeated.sort_unstable();
+        assert_eq!(repeated, leader.partitions().collect::<Vec<_>>());
+        leader.on_stop(partition(4));
+    }
 }

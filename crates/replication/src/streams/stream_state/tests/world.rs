@@ -58,6 +58,11 @@ impl LeaderView for Models {
     fn throttled_for(&self, partition: TopicPartition) -> Duration {
         wait(self.borrow()[&partition].leader_throttles)
     }
+
+    /// Fewer than a world may have, as on a broker with thousands.
+    fn share_of_heartbeat(&self, _: usize) -> usize {
+        2
+    }
 }
 
 impl FollowerView for Models {
