@@ -17,6 +17,7 @@ use crate::coordinators::{GroupCoordinator, TransactionCoordinator};
 use crate::diagnosis::Diagnostics;
 use crate::figures::Figures;
 use crate::group_lag::LagHistory;
+use crate::partitions::settings_cache::SettingsCache;
 use crate::peers::Peers;
 use crate::producer_ids::ProducerIds;
 use crate::records::Validator;
@@ -38,6 +39,8 @@ pub struct BrokerContext {
     pub lost_leaders: LostLeaders,
     /// Judges the records that clients produce.
     pub validator: Validator,
+    /// By what they are judged.
+    pub(crate) topic_settings: SettingsCache,
     /// The active controller, wherever it is.
     pub controller: ControllerClient,
     /// Ids for idempotent producers.

@@ -41,6 +41,7 @@ use crate::http::{self, MetricsPage, PassingSeries};
 use crate::identity::NodeIdentity;
 use crate::listener::BindError;
 use crate::metric_names;
+use crate::partitions::settings_cache::SettingsCache;
 use crate::peers::Peers;
 use crate::producer_ids::ProducerIds;
 use crate::records::Validator;
@@ -307,6 +308,7 @@ impl Base {
             replicas: Arc::clone(&replicas.manager),
             lost_leaders: replicas.fetchers.lost_leaders(),
             validator: Validator::new(),
+            topic_settings: SettingsCache::default(),
             controller: self.controller.clone(),
             broker_epoch: self.broker_epoch.clone(),
             clock: self.clock.clone(),

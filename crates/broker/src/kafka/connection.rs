@@ -6,7 +6,6 @@
 
 use std::{future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
 
-use bytes::{Buf, Bytes};
 use futures::{
     StreamExt,
     future::{BoxFuture, OptionFuture},
@@ -14,14 +13,13 @@ use futures::{
 };
 use kafka_protocol::{messages::ApiKey, protocol::StrBytes};
 use security::Principal;
-use tokio::{
-    io::{AsyncRead, AsyncWrite, AsyncWriteExt},
-    time::{Instant, sleep_until, timeout_at},
-};
+use storage::Transfer;
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     Answer, Request,
+    answer_writer::AnswerWriter,
     dispatch::{self, Checked, Classified, Pending, Refused},
     frame::FrameError,
     frames::{Frame, Frames},
@@ -33,7 +31,7 @@ use crate::client_memory::Held;
 use crate::client_quotas::{ClientQuotas, Used};
 use crate::complaints::Complaints;
 use crate::context::BrokerContext;
-use crate::listener::stall::StallLimit;
+use crate::listener::SniffedStream;
 use crate::login::Verifier;
 use crate::metric_names;
 use crate::service::{Caller, ClientConnection, Hasty, Identity, Service};
@@ -92,14 +90,12 @@ impl From<std::io::Error> for Ended {
 
 /// Serves a connection until its client leaves, breaks a rule or idles, or `stop` is cancelled. What
 /// has been read is answered before a stop takes effect.
-pub(crate) async fn serve<S>(
-    stream: S,
+pub(crate) async fn serve(
+    stream: SniffedStream,
     broker: Arc<BrokerContext>,
     info: ConnectionInfo,
     stop: CancellationToken,
-) where
-    S: AsyncRead + AsyncWrite + Unpin + Send,
-{
+) {
     let (peer, complaints) = (info.peer, info.complaints.clone());
     match run(stream, broker, info, stop).await {
         Ok(()) => tracing::debug!(%peer, "connection closed by client"),
@@ -117,33 +113,32 @@ pub(crate) async fn serve<S>(
     }
 }
 
-async fn run<S>(
-    stream: S,
+async fn run(
+    stream: SniffedStream,
     broker: Arc<BrokerContext>,
     info: ConnectionInfo,
     stop: CancellationToken,
-) -> Result<(), Ended>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send,
-{
+) -> Result<(), Ended> {
     let idle = broker.config.connections.idle;
     let mut client = Arc::new(ClientConnection {
         listener: Arc::clone(&info.listener),
         address: info.peer,
         identity: Identity::Client(info.principal),
     });
-    let memory = broker.memory.clone();
-    let stream = StallLimit::new(stream, move || memory.patience());
-    let (read, mut write) = tokio::io::split(stream);
+    let transfer = stream
+        .plain_socket()
+        .map_or(Transfer::Copy, |_| Transfer::ZeroCopy);
+    let bulk = broker.replicas.bulk_queue();
+    let writer = AnswerWriter::new(&broker.memory, bulk);
     let largest = broker.config.socket_request_max_bytes;
-    let mut frames = Frames::new(read, largest, broker.memory.clone());
+    let mut frames = Frames::new(stream, largest, broker.memory.clone(), bulk.clone());
     let mut entrance = info
         .verifier
         .map(|verifier| Entrance::new(verifier, info.peer.ip(), largest, idle));
     if let Some(entrance) = &mut entrance {
         let nobody = Arc::clone(&client);
         let versions = |checked| answer(&broker, &nobody, checked);
-        let login = entrance.log_in(None, &mut frames, &mut write, versions);
+        let login = entrance.log_in(None, &mut frames, versions);
         let Some(principal) = stop.run_until_cancelled(login).await.transpose()? else {
             return Ok(());
         };
@@ -178,7 +173,7 @@ where
             match (next, again) {
                 (Classified::Request(checked), Some(entrance)) => {
                     let versions = |checked| answer(&broker, &client, checked);
-                    let login = entrance.log_in(Some(checked), &mut frames, &mut write, versions);
+                    let login = entrance.log_in(Some(checked), &mut frames, versions);
                     if stop.run_until_cancelled(login).await.transpose()?.is_none() {
                         return Ok(());
                     }
@@ -186,7 +181,8 @@ where
                 }
                 (Classified::Request(checked), None) => {
                     only_produce = checked.api.key == ApiKey::Produce;
-                    starting = Some(start(&broker, &client, checked, std::mem::take(&mut memory))?);
+                    let memory = std::mem::take(&mut memory);
+                    starting = Some(start(&broker, &client, checked, memory, transfer)?);
                 }
                 (Classified::UnknownApiVersions { correlation_id }, _) => {
                     let answer = api_versions::unsupported(correlation_id).map_err(Refused::from)?;
@@ -204,7 +200,8 @@ where
                 }
                 if let Some(answer) = answer {
                     let close = answer.close;
-                    write_answer(&mut write, answer, idle).await?;
+                    let writing = writer.write(frames.stream(), answer);
+                    timeout_at(Instant::now() + idle, writing).await.map_err(|_| Ended::Idle)??;
                     if close {
                         return Err(Ended::Handler);
                     }
@@ -277,6 +274,7 @@ fn start(
     client: &Arc<ClientConnection>,
     checked: Checked,
     memory: Held,
+    transfer: Transfer,
 ) -> Result<Start, Refused> {
     let Checked {
         api,
@@ -293,6 +291,7 @@ fn start(
     let request = Request {
         service: Service::new(Arc::clone(broker), caller.clone()),
         key: api.key,
+        transfer,
         version,
         correlation_id,
     };
@@ -350,13 +349,12 @@ async fn within_quotas(
         polled
     })
     .await?;
-    let size = |answer: &Answer| answer.chunks.iter().map(Bytes::len).sum();
     let given = quotas.settle(
         caller,
         Used {
             api: answered.api,
             request_bytes,
-            answer_bytes: answer.as_ref().map(size),
+            answer_bytes: answer.as_ref().map(Answer::size),
             busy,
             change_debt,
         },
@@ -374,90 +372,6 @@ async fn answer(
     client: &Arc<ClientConnection>,
     checked: Checked,
 ) -> Result<Option<Answer>, Refused> {
-    let (_, pending) = start(broker, client, checked, Held::default())?.await?;
+    let (_, pending) = start(broker, client, checked, Held::default(), Transfer::Copy)?.await?;
     Ok(pending.await.1?.answer)
-}
-
-/// Writes all chunks; a client that does not read them within `limit` is given up.
-async fn write_answer<W>(write: &mut W, answer: Answer, limit: Duration) -> Result<(), Ended>
-where
-    W: AsyncWrite + Unpin,
-{
-    let bytes: usize = answer.chunks.iter().map(Bytes::len).sum();
-    let mut rest = Chunks {
-        chunks: answer.chunks,
-        at: 0,
-    };
-    let write_all = async {
-        write.write_all_buf(&mut rest).await?;
-        write.flush().await
-    };
-    timeout_at(Instant::now() + limit, write_all)
-        .await
-        .map_err(|_| Ended::Idle)??;
-    metrics::counter!(metric_names::BYTES_OUT).increment(bytes as u64);
-    Ok(())
-}
-
-/// The chunks of an answer as one buffer, for vectored writes.
-struct Chunks {
-    chunks: Vec<Bytes>,
-    at: usize,
-}
-
-impl Buf for Chunks {
-    fn remaining(&self) -> usize {
-        self.chunks[self.at..].iter().map(Bytes::len).sum()
-    }
-
-    fn chunk(&self) -> &[u8] {
-        self.chunks[self.at..]
-            .iter()
-            .find(|chunk| !chunk.is_empty())
-            .map_or(&[], |chunk| &chunk[..])
-    }
-
-    fn chunks_vectored<'a>(&'a self, slices: &mut [std::io::IoSlice<'a>]) -> usize {
-        let chunks = self.chunks[self.at..].iter().filter(|chunk| !chunk.is_empty());
-        let mut filled = 0;
-        for (slice, chunk) in slices.iter_mut().zip(chunks) {
-            *slice = std::io::IoSlice::new(chunk);
-            filled += 1;
-        }
-        filled
-    }
-
-    fn advance(&mut self, mut count: usize) {
-        while count > 0 {
-            let chunk = &mut self.chunks[self.at];
-            let step = count.min(chunk.len());
-            chunk.advance(step);
-            count -= step;
-            if chunk.is_empty() {
-                self.at += 1;
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn chunks_read_as_one_buffer() {
-        let chunks = vec![
-            Bytes::from_static(b"ab"),
-            Bytes::new(),
-            Bytes::from_static(b"cde"),
-        ];
-        let mut buf = Chunks { chunks, at: 0 };
-        assert_eq!(buf.remaining(), 5);
-        buf.advance(1);
-        assert_eq!(buf.chunk(), b"b");
-        buf.advance(1);
-        assert_eq!(buf.chunk(), b"cde");
-        assert_eq!(buf.copy_to_bytes(3), &b"cde"[..]);
-        assert_eq!(buf.remaining(), 0);
-    }
 }

@@ -6,6 +6,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use replication::AbortedTransaction;
+use storage::Records;
 
 use super::{Answer, cluster_view::NodeAddress};
 
@@ -26,7 +27,7 @@ pub(crate) struct FetchedPartition {
     pub(crate) current_leader: Option<(BrokerId, LeaderEpoch)>,
     /// The replica that the client had better read from (KIP-392).
     pub(crate) preferred_replica: Option<BrokerId>,
-    pub(crate) records: Bytes,
+    pub(crate) records: Records,
 }
 
 impl FetchedPartition {
@@ -42,7 +43,7 @@ impl FetchedPartition {
             aborted: None,
             current_leader: None,
             preferred_replica: None,
-            records: Bytes::new(),
+            records: Records::Memory(Bytes::new()),
         }
     }
 }
@@ -67,13 +68,13 @@ pub(crate) struct Fetched {
 
 /// Collects envelope bytes and record chunks in order.
 struct Writer {
-    chunks: Vec<Bytes>,
+    answer: Answer,
     tail: BytesMut,
     flexible: bool,
 }
 
 impl Writer {
-    fn records(&mut self, records: Bytes) {
+    fn records(&mut self, records: Records) {
         // Never null: librdkafka refuses a length of −1.
         if self.flexible {
             put_unsigned_varint(&mut self.tail, records.len() as u32 + 1);
@@ -81,8 +82,12 @@ impl Writer {
             self.tail.put_i32(records.len() as i32);
         }
         if !records.is_empty() {
-            self.chunks.push(self.tail.split().freeze());
-            self.chunks.push(records);
+            let Answer { chunks, files, .. } = &mut self.answer;
+            chunks.push(self.tail.split().freeze());
+            match records {
+                Records::Memory(bytes) => chunks.push(bytes),
+                Records::File(range) => files.push((chunks.len(), range)),
+            }
         }
     }
 
@@ -138,7 +143,7 @@ impl Writer {
 pub(crate) fn encode(correlation_id: i32, version: i16, fetched: Fetched) -> Answer {
     let flexible = version >= 12;
     let mut out = Writer {
-        chunks: Vec::new(),
+        answer: Answer::default(),
         tail: BytesMut::with_capacity(256),
         flexible,
     };
@@ -184,13 +189,13 @@ pub(crate) fn encode(correlation_id: i32, version: i16, fetched: Fetched) -> Ans
     } else {
         out.tags(&[]);
     }
-    let Writer { mut chunks, tail, .. } = out;
-    chunks.push(tail.freeze());
-    let length: usize = chunks.iter().map(Bytes::len).sum::<usize>() - 4;
-    let mut first = BytesMut::from(&chunks[0][..]);
+    let Writer { mut answer, tail, .. } = out;
+    answer.chunks.push(tail.freeze());
+    let length = answer.size() - 4;
+    let mut first = BytesMut::from(&answer.chunks[0][..]);
     first[..4].copy_from_slice(&(length as i32).to_be_bytes());
-    chunks[0] = first.freeze();
-    Answer { chunks, close: false }
+    answer.chunks[0] = first.freeze();
+    answer
 }
 
 fn encode_partition(out: &mut Writer, version: i16, partition: FetchedPartition) {
@@ -250,7 +255,7 @@ mod tests {
             let mut good = FetchedPartition::failed(PartitionIndex(4), ErrorCode::None);
             good.high_watermark = Some(Offset(10));
             good.preferred_replica = Some(BrokerId(3));
-            good.records = Bytes::from_static(b"batches");
+            good.records = Records::Memory(Bytes::from_static(b"batches"));
             good.aborted = Some(vec![AbortedTransaction {
                 producer_id: ProducerId(12),
                 first_offset: Offset(8),

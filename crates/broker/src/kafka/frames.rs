@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use futures::{Stream, StreamExt};
+use replication::BulkQueue;
 use tokio::io::AsyncRead;
 use tokio_util::codec::FramedRead;
 
@@ -15,11 +16,18 @@ use crate::listener::stall::Stall;
 
 /// What a connection begins to read into.
 const CAPACITY: usize = 16 * 1024;
+/// The pieces of a frame that is larger than producers' usual ones are read in turns: they go into new memory, which is slow.
+const BULK_FRAME: usize = 2 << 20;
 
 /// Frames as they come from a client, which may neither take more memory than there is nor keep it for long.
 pub(crate) struct Frames<R> {
     cut: FramedRead<R, FrameDecoder>,
     memory: ClientMemory,
+    bulk: BulkQueue,
+    /// The size of the frame that is on its way, if that is large.
+    size: usize,
+    /// The turn to read its next piece.
+    piece: Option<BoxFuture<'static, ()>>,
     /// A large frame waits for its turn; nothing is read meanwhile.
     turn: Option<BoxFuture<'static, Held>>,
     coming: Option<Coming>,
@@ -43,18 +51,37 @@ struct Coming {
 
 impl<R: AsyncRead> Frames<R> {
     /// Refuses frames above `largest` bytes.
-    pub(crate) fn new(read: R, largest: usize, memory: ClientMemory) -> Self {
+    pub(crate) fn new(read: R, largest: usize, memory: ClientMemory, bulk: BulkQueue) -> Self {
         Self {
             cut: FramedRead::with_capacity(read, FrameDecoder::new(largest), CAPACITY),
             memory,
+            bulk,
+            size: 0,
+            piece: None,
             turn: None,
             coming: None,
         }
     }
 
+    /// The connection, to write to.
+    pub(crate) fn stream(&mut self) -> &mut R {
+        self.cut.get_mut()
+    }
+
     /// Goes by these bounds from the next frame on.
     pub(crate) fn expect(&mut self, bounds: Bounds) {
         self.cut.decoder_mut().expect(bounds);
+    }
+
+    /// Ready when the connection may be read once.
+    fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.size > BULK_FRAME {
+            let (bulk, size) = (self.bulk.clone(), self.size);
+            let turn = || async move { bulk.turn(size).await }.boxed();
+            ready!(self.piece.get_or_insert_with(turn).as_mut().poll(cx));
+            self.piece = None;
+        }
+        Poll::Ready(())
     }
 
     /// Ready once the client has kept the rest of a large frame to itself for too long.
@@ -87,13 +114,18 @@ impl<R: AsyncRead + Unpin> Stream for Frames<R> {
                     stall: Stall::default(),
                 });
             }
+            ready!(this.poll_piece(cx));
             let Poll::Ready(cut) = this.cut.poll_next_unpin(cx) else {
                 return this.poll_stall(cx).map(|error| Some(Err(error)));
             };
             match cut.transpose()? {
                 None => return Poll::Ready(None),
-                Some(Cut::Coming(size)) => this.turn = Some(this.memory.clone().for_request(size).boxed()),
+                Some(Cut::Coming(size)) => {
+                    this.size = size;
+                    this.turn = Some(this.memory.clone().for_request(size).boxed());
+                }
                 Some(Cut::Whole(bytes)) => {
+                    this.size = 0;
                     let held = this.coming.take().map(|coming| coming.held);
                     let held = held.unwrap_or_default();
                     return Poll::Ready(Some(Ok(Frame { bytes, held })));
@@ -124,8 +156,8 @@ mod tests {
         let memory = ClientMemory::new(4 * MIB);
         let (theirs, ours) = duplex(MIB);
         let (mut client, mut other) = (theirs, duplex(MIB));
-        let mut first = Frames::new(ours, 100 * MIB, memory.clone());
-        let mut second = Frames::new(other.1, 100 * MIB, memory.clone());
+        let mut first = Frames::new(ours, 100 * MIB, memory.clone(), BulkQueue::default());
+        let mut second = Frames::new(other.1, 100 * MIB, memory.clone(), BulkQueue::default());
         tokio::spawn(async move { client.write_all(&frame(3 * MIB)).await.map(|()| client) });
         let writing = tokio::spawn(async move {
             other.0.write_all(&frame(100)).await?;
@@ -149,7 +181,7 @@ mod tests {
     async fn half_a_request_is_kept_for_seconds() {
         let memory = ClientMemory::new(64 * MIB);
         let (mut client, ours) = duplex(MIB);
-        let mut frames = Frames::new(ours, 100 * MIB, memory.clone());
+        let mut frames = Frames::new(ours, 100 * MIB, memory.clone(), BulkQueue::default());
         client
             .write_all(&frame(30 * MIB)[..MIB])
             .await

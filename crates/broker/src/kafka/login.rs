@@ -123,20 +123,18 @@ impl Entrance {
 
     /// Talks with the client until it has proved who it is. `first`: a request that has been read. `versions` answers
     /// ApiVersions.
-    pub(super) async fn log_in<R, W, V>(
+    pub(super) async fn log_in<S, V>(
         &mut self,
         first: Option<Checked>,
-        frames: &mut Frames<R>,
-        write: &mut W,
+        frames: &mut Frames<S>,
         versions: impl Fn(Checked) -> V,
     ) -> Result<Principal, NotLoggedIn>
     where
-        R: AsyncRead + Unpin,
-        W: AsyncWrite + Unpin,
+        S: AsyncRead + AsyncWrite + Unpin,
         V: Future<Output = Result<Option<Answer>, Refused>>,
     {
         let patience = PATIENCE.min(self.idle);
-        let talk = self.talk(first, frames, write, versions);
+        let talk = self.talk(first, frames, versions);
         let talked = timeout_at(Instant::now() + patience, talk).await;
         let talked = talked.unwrap_or(Err(NotLoggedIn::Late(patience)));
         let outcome = match &talked {
@@ -149,16 +147,14 @@ impl Entrance {
         talked
     }
 
-    async fn talk<R, W, V>(
+    async fn talk<S, V>(
         &mut self,
         first: Option<Checked>,
-        frames: &mut Frames<R>,
-        write: &mut W,
+        frames: &mut Frames<S>,
         versions: impl Fn(Checked) -> V,
     ) -> Result<Principal, NotLoggedIn>
     where
-        R: AsyncRead + Unpin,
-        W: AsyncWrite + Unpin,
+        S: AsyncRead + AsyncWrite + Unpin,
         V: Future<Output = Result<Option<Answer>, Refused>>,
     {
         let largest = self.verifier.settings().max_receive_bytes;
@@ -190,16 +186,16 @@ impl Entrance {
             if let Some(answer) = answer {
                 for mut chunk in answer.chunks {
                     metrics::counter!(metric_names::BYTES_OUT).increment(chunk.len() as u64);
-                    write.write_all_buf(&mut chunk).await?;
+                    frames.stream().write_all_buf(&mut chunk).await?;
                 }
-                write.flush().await?;
+                frames.stream().flush().await?;
             }
             match step {
                 Ok(Step::Done { principal, .. }) => return Ok(principal),
                 Ok(_) => {}
                 Err(reason) => {
                     // The refusal arrives before the end does.
-                    write.shutdown().await?;
+                    frames.stream().shutdown().await?;
                     return Err(reason.into());
                 }
             }
@@ -310,7 +306,7 @@ impl Heard {
                 bytes.put_slice(token);
                 Ok(Some(Answer {
                     chunks: vec![bytes.freeze()],
-                    close: false,
+                    ..Answer::default()
                 }))
             }
             Self::Bare(_) => Ok(None),

@@ -5,6 +5,7 @@
 //! and the table of what is served ([`api`]) is all that ApiVersions knows.
 
 mod admin;
+mod answer_writer;
 pub mod api;
 mod authorized_operations;
 mod cluster_view;

@@ -5,6 +5,7 @@ use kafka_protocol::{
     messages::ApiKey,
     protocol::{Encodable, HeaderVersion},
 };
+use storage::{FileRange, Transfer};
 
 use crate::service::Service;
 
@@ -19,6 +20,8 @@ pub(crate) struct Request {
     pub(crate) version: i16,
     /// Echoed in the answer.
     pub(crate) correlation_id: i32,
+    /// How its connection sends records.
+    pub(crate) transfer: Transfer,
 }
 
 /// A whole answer as it goes to the socket, length prefix included. Record batches are chunks of
@@ -27,8 +30,18 @@ pub(crate) struct Request {
 pub(crate) struct Answer {
     /// Pieces, in order.
     pub(crate) chunks: Vec<Bytes>,
+    /// Records that are still in their files, in order, each with the index of the chunk that it goes before.
+    pub(crate) files: Vec<(usize, FileRange)>,
     /// Close the connection once the answer is written.
     pub(crate) close: bool,
+}
+
+impl Answer {
+    /// In bytes.
+    pub(crate) fn size(&self) -> usize {
+        let in_files = self.files.iter().map(|(_, range)| range.remaining());
+        self.chunks.iter().map(Bytes::len).chain(in_files).sum()
+    }
 }
 
 /// An answer could not be written in the version that the client asked for: a bug in the handler.
@@ -77,6 +90,6 @@ pub(crate) fn encode<M: Encodable>(
     bytes[..4].copy_from_slice(&length.to_be_bytes());
     Ok(Answer {
         chunks: vec![bytes.freeze()],
-        close: false,
+        ..Answer::default()
     })
 }

@@ -35,6 +35,16 @@ impl<S> Rewound<S> {
     }
 }
 
+impl SniffedStream {
+    /// The socket, where what is written goes to it as it is.
+    pub(crate) fn plain_socket(&self) -> Option<&TcpStream> {
+        match &self.stream {
+            Connection::Plain(socket) => Some(socket),
+            Connection::Tls(_) => None,
+        }
+    }
+}
+
 impl Rewound<TcpStream> {
     /// The same bytes, of a connection that has no TLS.
     pub(super) fn into_plain(self) -> SniffedStream {

@@ -140,7 +140,9 @@ pub(crate) async fn judge(
     // Before the records are looked at: see `check_produce`.
     replica.check_produce(producing.acks)?;
     replica.check_room()?;
-    let settings = TopicSettings::resolve(image, &topic.name, &broker.config.node_defaults);
+    let settings = broker
+        .topic_settings
+        .get(image, &topic.name, &broker.config.node_defaults);
     let rules = rules(broker, producing, &settings);
     let Some(batches) = batches.filter(|batches| !batches.is_empty()) else {
         return Err(Refusal::new(

@@ -2,3 +2,4 @@
 
 pub(crate) mod append;
 pub(crate) mod read;
+pub(crate) mod settings_cache;

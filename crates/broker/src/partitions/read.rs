@@ -6,11 +6,9 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use protocol::{
-    BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition,
-    batch::{self, BatchHeader},
-};
+use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use replication::{FetchRead, FetchedRecords, Isolation, Partition, ProgressListener, Subscription};
+use storage::{Records, Transfer};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::client_memory::{ClientMemory, Held, PAGE, SMALLEST_ANSWER};
@@ -32,6 +30,7 @@ pub(crate) struct Wanted {
     pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
     /// Who may answer.
     pub(crate) replicas: ReadFrom,
+    pub(crate) transfer: Transfer,
 }
 
 /// From which replicas a consumer may read.
@@ -59,15 +58,15 @@ pub(crate) struct Limits {
 }
 
 /// Reads each partition in the order given until the limit. Waits while there are fewer than `min_bytes`,
-/// unless one has something to say that should not wait. Who asks for nothing gets it at once. What is returned counts in
+/// unless one has something to say that should not wait. Who asks for nothing gets it at once. What was copied counts in
 /// `memory` for as long as the caller has it.
 pub(crate) async fn read(
     wanted: &[Wanted],
     limits: Limits,
     memory: &ClientMemory,
-) -> Vec<Result<FetchedRecords, ErrorCode>> {
-    let max_bytes = memory.largest_answer(limits.max_bytes.min(MAX_ANSWER));
-    let min_bytes = limits.min_bytes.min(max_bytes);
+) -> Vec<Result<FetchedRecords<Records>, ErrorCode>> {
+    let max_bytes = limits.max_bytes.min(MAX_ANSWER);
+    let min_bytes = limits.min_bytes.min(memory.largest_answer(max_bytes));
     let is_sent_away = |wanted: &Wanted| matches!(wanted.replicas, ReadFrom::Elsewhere(_));
     let may_wait = min_bytes > 0 && !wanted.is_empty() && !wanted.iter().any(is_sent_away);
     let wait_until = limits.wait_until.filter(|_| may_wait);
@@ -161,7 +160,7 @@ struct Gathering<'a> {
 
 /// What was found of one partition.
 struct Part {
-    found: Result<FetchedRecords, ErrorCode>,
+    found: Result<FetchedRecords<Records>, ErrorCode>,
     /// Bytes that were counted, those in `found` included.
     bytes: usize,
     /// Where the records begin that were not counted yet.
@@ -207,9 +206,10 @@ impl<'a> Gathering<'a> {
         }
     }
 
-    /// How many of `wanted` bytes of a partition the answer has room for.
+    /// How many of `wanted` bytes of a partition the answer has room for: less as others, who came at the same time, take memory.
     fn room(&self, wanted: usize) -> usize {
-        wanted.min(self.max_bytes.saturating_sub(self.total))
+        let largest = self.memory.largest_answer(self.max_bytes);
+        wanted.min(largest.saturating_sub(self.total))
     }
 
     /// The first read of every partition.
@@ -275,7 +275,7 @@ impl<'a> Gathering<'a> {
 }
 
 /// Whether the answer should not wait for more.
-fn is_urgent(found: &Result<FetchedRecords, ErrorCode>) -> bool {
+fn is_urgent(found: &Result<FetchedRecords<Records>, ErrorCode>) -> bool {
     found.as_ref().map_or(true, |read| read.diverging_epoch.is_some())
 }
 
@@ -300,19 +300,17 @@ async fn read_part(wanted: &Wanted, from: Offset, isolation: Isolation, amount: 
         Err(error) => return failed(*error),
     };
     let elsewhere = matches!(wanted.replicas, ReadFrom::Elsewhere(_));
-    let read = replica
-        .read(FetchRead {
-            from,
-            max_bytes: if elsewhere { 0 } else { amount.max_bytes },
-            min_one_batch: amount.min_one_batch && !elsewhere,
-            isolation,
-            current_leader_epoch: wanted.current_leader_epoch,
-            // It belongs to the offset that the client is at.
-            last_fetched_epoch: wanted.last_fetched_epoch.filter(|_| from == wanted.from),
-            from_follower_ok: wanted.replicas == ReadFrom::AnyReplica,
-        })
-        .await;
-    let read = match read {
+    let request = FetchRead {
+        from,
+        max_bytes: if elsewhere { 0 } else { amount.max_bytes },
+        min_one_batch: amount.min_one_batch && !elsewhere,
+        isolation,
+        current_leader_epoch: wanted.current_leader_epoch,
+        // It belongs to the offset that the client is at.
+        last_fetched_epoch: wanted.last_fetched_epoch.filter(|_| from == wanted.from),
+        from_follower_ok: wanted.replicas == ReadFrom::AnyReplica,
+    };
+    let (read, next) = match replica.fetch(request, wanted.transfer).await {
         Ok(read) => read,
         Err(error) => return failed(error.code()),
     };
@@ -320,29 +318,13 @@ async fn read_part(wanted: &Wanted, from: Offset, isolation: Isolation, amount: 
         Isolation::ReadUncommitted => read.high_watermark,
         Isolation::ReadCommitted => read.last_stable_offset,
     };
-    let next = end_of(&read.records).unwrap_or(from);
     Part {
         bytes: read.records.len(),
         next,
         full: read.diverging_epoch.is_none() && end.is_some_and(|end| next < end),
-        found: Ok(FetchedRecords {
-            records: held.count(read.records),
-            ..read
-        }),
+        found: Ok(read.map(|records| match records {
+            Records::Memory(bytes) => Records::Memory(held.count(bytes)),
+            Records::File(_) => records,
+        })),
     }
-}
-
-/// The offset after the last of these batches; `None` where there are none.
-fn end_of(batches: &[u8]) -> Option<Offset> {
-    let mut rest = batches;
-    let mut last = None;
-    while let Some((batch, after)) = batch::batch_size(rest)
-        .ok()
-        .and_then(|size| rest.split_at_checked(size))
-        .filter(|(batch, _)| !batch.is_empty())
-    {
-        last = Some(batch);
-        rest = after;
-    }
-    BatchHeader::parse(last?).ok().map(|header| header.next_offset())
 }

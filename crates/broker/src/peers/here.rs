@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use protocol::{ErrorCode, TopicPartition};
 use replication::{Acks, FetchedRecords};
+use storage::{Records, Transfer};
 use tokio::time::Instant;
 
 use super::{Appended, PartitionRead};
@@ -55,6 +56,7 @@ pub(super) async fn read(
         .iter()
         .map(|read| Wanted {
             replicas: ReadFrom::Leader,
+            transfer: Transfer::Copy,
             replica: broker.replicas.partition(read.tp),
             from: read.from,
             max_bytes: limits.max_bytes,
@@ -62,5 +64,10 @@ pub(super) async fn read(
             last_fetched_epoch: read.last_epoch,
         })
         .collect();
-    read::read(&wanted, limits, &broker.memory).await
+    let copied = |records| match records {
+        Records::Memory(bytes) => bytes,
+        Records::File(_) => unreachable!("copies were asked for"),
+    };
+    let found = read::read(&wanted, limits, &broker.memory).await;
+    found.into_iter().map(|found| Ok(found?.map(copied))).collect()
 }

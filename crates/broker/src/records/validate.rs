@@ -21,7 +21,9 @@ use super::{
 const BRIEF: usize = 128 << 10;
 /// Bytes of an uncompressed batch that are: its values are passed over, and only the checksum reads them.
 const BRIEF_UNCOMPRESSED: usize = 1 << 20;
-/// Records of such a batch: as many as librdkafka puts into one.
+/// Bytes of a compressed batch that hardly open to more than [`BRIEF`]: what was opened before that shows is opened twice.
+const BRIEF_COMPRESSED: usize = BRIEF / 4;
+/// Records of an uncompressed batch: as many as librdkafka puts into one.
 const BRIEF_RECORDS: i32 = 10_000;
 
 const MAGIC_AT: usize = 16;
@@ -54,7 +56,8 @@ pub(super) fn validate_briefly(
     let source = header.and_then(|header| header.compression());
     let limit = match source {
         Ok(Compression::None) if has_few_records => BRIEF_UNCOMPRESSED,
-        _ => BRIEF,
+        Ok(Compression::None) | Err(_) => BRIEF,
+        Ok(_) => BRIEF_COMPRESSED,
     };
     if batches.len() > limit {
         return None;

@@ -6,6 +6,7 @@ use protocol::{
 };
 use replication::FetchedRecords;
 use security::acl::Operation;
+use storage::{Records, Transfer};
 
 use super::access::Grant;
 use super::{Allowed, Service, TopicRef, View};
@@ -34,6 +35,7 @@ pub(crate) struct FetchPartition {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FetchOptions<'a> {
     pub(crate) limits: Limits,
+    pub(crate) transfer: Transfer,
     /// Whether the client knows of Zstandard (KIP-110).
     pub(crate) zstd: bool,
     /// Where the client is (`client.rack`), perhaps nowhere; `None` where it knows of no replica but the leader.
@@ -43,7 +45,7 @@ pub(crate) struct FetchOptions<'a> {
 /// What a read of one partition brought.
 #[derive(Debug)]
 pub(crate) struct Read {
-    pub(crate) found: Result<FetchedRecords, ErrorCode>,
+    pub(crate) found: Result<FetchedRecords<Records>, ErrorCode>,
     /// Where the client had better read.
     pub(crate) preferred_replica: Option<BrokerId>,
 }
@@ -93,6 +95,7 @@ impl Service {
                     last_fetched_epoch: read.last_fetched_epoch,
                     replica,
                     replicas,
+                    transfer: options.transfer,
                 }
             }));
         }

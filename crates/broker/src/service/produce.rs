@@ -55,11 +55,11 @@ pub(crate) struct Turns {
 
 impl Turns {
     async fn take(&mut self, produced: &Produced<'_>) {
-        self.looked_at += produced.records.as_ref().map_or(0, Bytes::len);
         if self.looked_at > TURN_BYTES {
             self.looked_at = 0;
             tokio::task::yield_now().await;
         }
+        self.looked_at += produced.records.as_ref().map_or(0, Bytes::len);
     }
 }
 

@@ -168,8 +168,12 @@ fn a_crowd_that_never_reads() {
     let scene = Scene::start(&["ottla.client.memory.bytes=33554432"]);
     let topic = scene.topic("unread");
     let mut producer = scene.client();
-    for _ in 0..8 {
-        produce(&mut producer, &topic, batch(&[&vec![b'x'; 1_000_000]]));
+    // Large batches alone would be sent from their file and take no memory; answers with many small ones are copied. The first is
+    // large, so that no answer is small enough for the kernel's buffers.
+    for (count, bytes) in [(1, 1_000_000), (300, 1), (7, 1_000_000)] {
+        for _ in 0..count {
+            produce(&mut producer, &topic, batch(&[&vec![b'x'; bytes]]));
+        }
     }
     drop(producer);
     expect_open(&scene, 1, "only the healthy client");

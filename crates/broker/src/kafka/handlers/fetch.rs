@@ -12,6 +12,7 @@ use kafka_protocol::messages::{ApiKey, FetchRequest};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use replication::{FetchedRecords, Isolation};
 use security::acl::Operation;
+use storage::Records;
 use tokio::time::Instant;
 
 use crate::{
@@ -62,6 +63,7 @@ async fn handle(request: &Request, message: FetchRequest) -> Answer {
             max_bytes: usize::try_from(message.max_bytes).unwrap_or(0),
             wait_until: (!wait.is_zero()).then(|| Instant::now() + wait),
         },
+        transfer: request.transfer,
         // KIP-110: before version 10, clients could not know of it.
         zstd: request.version >= 10,
         rack: (request.version >= 11).then(|| message.rack_id.as_str()),
@@ -93,7 +95,7 @@ fn asked(request: &Request, message: &FetchRequest) -> Vec<FetchTopic> {
 fn fetched(
     partition: PartitionIndex,
     isolation: Isolation,
-    found: Result<FetchedRecords, ErrorCode>,
+    found: Result<FetchedRecords<Records>, ErrorCode>,
     preferred_replica: Option<BrokerId>,
 ) -> FetchedPartition {
     match found {

@@ -1,0 +1,66 @@
+//! Topics' settings, resolved once for each change of any configuration and not for each batch.
+
+use std::collections::HashMap;
+
+use ::metadata::{
+    ClusterImage, ConfigResource,
+    configs::{NodeDefaults, TopicSettings},
+};
+use imbl::OrdMap;
+use parking_lot::RwLock;
+use protocol::TopicName;
+
+/// For one node, whose defaults stay as they are.
+#[derive(Debug, Default)]
+pub(crate) struct SettingsCache(RwLock<Resolved>);
+
+#[derive(Debug, Default)]
+struct Resolved {
+    /// What they were resolved from. While it is held here, any change to it makes a copy, at another address.
+    configs: OrdMap<ConfigResource, OrdMap<String, String>>,
+    topics: HashMap<TopicName, TopicSettings>,
+}
+
+impl SettingsCache {
+    /// What [`TopicSettings::resolve`] says.
+    pub(crate) fn get(&self, image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> TopicSettings {
+        let known = self.0.read();
+        if known.configs.ptr_eq(&image.configs)
+            && let Some(settings) = known.topics.get(topic)
+        {
+            return settings.clone();
+        }
+        drop(known);
+        let settings = TopicSettings::resolve(image, topic, node);
+        let mut known = self.0.write();
+        // Deleted topics must not pile up either.
+        if !known.configs.ptr_eq(&image.configs) || known.topics.len() > 2 * image.topics.len() {
+            known.configs = image.configs.clone();
+            known.topics.clear();
+        }
+        known.topics.insert(topic.clone(), settings.clone());
+        settings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_image_gets_its_own_settings() {
+        let (cache, node) = (SettingsCache::default(), NodeDefaults::default());
+        let topic: TopicName = "orders".parse().expect("a name");
+        let mut image = ClusterImage::default();
+        for bytes in [1000_u32, 2000, 1000] {
+            let keys = image
+                .configs
+                .entry(ConfigResource::Topic(topic.clone()))
+                .or_default();
+            keys.insert("max.message.bytes".to_owned(), bytes.to_string());
+            for _ in 0..2 {
+                assert_eq!(cache.get(&image, &topic, &node).max_message_bytes, bytes);
+            }
+        }
+    }
+}
