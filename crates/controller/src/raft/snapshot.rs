@@ -19,6 +19,7 @@ use std::sync::Arc;
 use metadata::{ClusterImage, SnapshotReader, snapshot_entries};
 use prost::Message;
 use protocol::grpc::v1::{MetadataEntry, SnapshotHeader};
+use storage::PacedFile;
 
 use super::types::SnapshotMeta;
 
@@ -338,7 +339,7 @@ fn file_name(meta: &SnapshotMeta) -> String {
 
 fn write_file(path: &Path, meta: &SnapshotMeta, image: &ClusterImage) -> io::Result<()> {
     let mut output = Checked {
-        inner: BufWriter::with_capacity(1 << 20, File::create(path)?),
+        inner: BufWriter::with_capacity(1 << 20, PacedFile::new(File::create(path)?)),
         crc: 0,
     };
     output.write(MAGIC)?;

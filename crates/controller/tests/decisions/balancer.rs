@@ -287,6 +287,22 @@ fn brokers_that_join_get_their_share_and_nothing_moves_after_that() {
     assert_eq!(world.cluster.image, before);
 }
 
+/// More partitions than one step looks at, and the first of them cannot be handed over.
+#[test]
+fn partitions_that_cannot_move_do_not_hide_those_that_can() {
+    let mut world = World::new(&[1, 2], |_| "");
+    for (name, count, replicas) in [
+        ("one", 1_000, &[1][..]),
+        ("two", 670, &[2]),
+        ("both", 20, &[1, 2]),
+    ] {
+        for index in 0..count {
+            world.cluster.create(&format!("{name}-{index}"), replicas, &[]);
+        }
+    }
+    assert_eq!(world.tick(1_000), [Reason::EvenLeaders; 20]);
+}
+
 /// Each broker tells how much it holds, if every replica of these partitions has so many bytes and the others have few.
 fn tell_sizes(world: &mut World, large: &[TopicPartition], bytes: u64) -> BTreeMap<i32, u64> {
     let image = world.cluster.image.clone();

@@ -39,7 +39,7 @@ const MOVES: usize = 10;
 const LARGE_MOVES: usize = 3;
 /// Leaderships that change hands in one round: they cost no copy.
 const LEADERS: usize = 100;
-/// Partitions of the fullest broker that are looked at in one round.
+/// Partitions of the fullest broker among which one step chooses.
 const LOOKED_AT: usize = 1_000;
 
 /// How much of something a broker has.
@@ -128,17 +128,27 @@ fn held_by(image: &ClusterImage, broker: BrokerId) -> u64 {
     }
 }
 
-/// The fullest broker's partitions that could be changed now: whole, at rest, and not changed in this round.
-fn movable(
-    round: &Round<'_>,
+/// Those of the fullest broker's partitions that could be changed now, and whose change `helps`. The limit comes last: what
+/// has been evened out already must not hide the rest.
+fn movable<'a>(
+    round: &Round<'a>,
     fullest: BrokerId,
     rests: &impl Fn(TopicPartition, BrokerId) -> bool,
-) -> Vec<(TopicPartition, PartitionRegistration)> {
+    helps: impl Fn(&PartitionRegistration) -> bool,
+) -> Vec<(TopicPartition, &'a PartitionRegistration)> {
     let held = round.view.image.partitions_by_broker.get(&fullest);
-    let held = held.into_iter().flatten().take(LOOKED_AT);
-    held.filter(|tp| !rests(**tp, fullest))
-        .filter_map(|&tp| Some((tp, unchanging(round, tp)?.clone())))
+    held.into_iter()
+        .flatten()
+        .filter_map(|&tp| Some((tp, unchanging(round, tp)?)))
+        .filter(|&(tp, partition)| helps(partition) && !rests(tp, fullest))
+        .take(LOOKED_AT)
         .collect()
+}
+
+/// The brokers that would still have less than `most` with one more.
+fn takers(loads: &[Load], most: u64) -> BTreeSet<BrokerId> {
+    let light = loads.iter().filter(|(load, _)| load + 1 < most);
+    light.map(|&(_, id)| id).collect()
 }
 
 /// The partition, where it is whole, at rest, and not changed in this round.
@@ -233,7 +243,10 @@ fn move_one(
     let Some(&(most, fullest)) = loads.last() else {
         return false;
     };
-    let candidates = movable(round, fullest, rests);
+    let takers = takers(loads, most);
+    let candidates = movable(round, fullest, rests, |partition| {
+        takers.iter().any(|id| !partition.replicas.contains(id))
+    });
     for at in 0..loads.len() {
         let (load, emptiest) = loads[at];
         if load + 1 >= most || !round.has_capacity(emptiest) {
@@ -284,15 +297,18 @@ fn hand_over_one(
     let Some(&(most, busiest)) = loads.last() else {
         return false;
     };
-    let mut candidates = movable(round, busiest, rests);
-    candidates.retain(|(_, partition)| partition.preferred_leader() == Some(busiest));
+    let takers = takers(loads, most);
+    let candidates = movable(round, busiest, rests, |partition| {
+        partition.preferred_leader() == Some(busiest)
+            && partition.replicas.iter().any(|id| takers.contains(id))
+    });
     for at in 0..loads.len() {
         let (load, idlest) = loads[at];
         if load + 1 >= most {
             continue;
         }
         let holds =
-            |(_, partition): &&(TopicPartition, PartitionRegistration)| partition.replicas.contains(&idlest);
+            |(_, partition): &&(TopicPartition, &PartitionRegistration)| partition.replicas.contains(&idlest);
         let Some((tp, partition)) = candidates.iter().find(holds) else {
             continue;
         };
