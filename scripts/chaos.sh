@@ -2,7 +2,7 @@
 # Faults on a schedule against a real cluster, and a checker that judges what clients saw.
 # docs/internals/chaos.md says what is done and what is checked.
 #
-#   scripts/chaos.sh [--deck usual|slow|operator|moving|voters] [--minutes N | --seconds N] [--seed S] [--runs R] [--dir DIR] [--debug]
+#   scripts/chaos.sh [--deck usual|slow|operator|moving|voters|healing] [--minutes N | --seconds N] [--seed S] [--runs R] [--dir DIR] [--debug]
 #   scripts/chaos.sh --jobs N --runs R …    N runs at a time, a line for each, and a total
 #   scripts/chaos.sh --control [--debug]    a loss, and an aborted record that is read, both made on purpose: the
 #                                           checker must notice
@@ -47,8 +47,8 @@ while [ $# -gt 0 ]; do
 done
 case "$deck" in
   usual | operator | moving | voters) ;;
-  slow) require strace faketime ;;
-  *) echo "chaos: --deck is usual, slow, operator, moving or voters, not ${deck:-empty}" >&2; exit 2 ;;
+  slow | healing) require strace faketime ;;
+  *) echo "chaos: --deck is usual, slow, operator, moving, voters or healing, not ${deck:-empty}" >&2; exit 2 ;;
 esac
 require cargo cc make
 

@@ -27,6 +27,7 @@ pub(crate) fn run(binary: &Path, dir: &Path, acks: &str, recorder: &Arc<Recorder
         dir: dir.to_owned(),
         brokers: BROKERS,
         controllers: 3,
+        replicas: BROKERS,
         disks: 1,
         hinderable: false,
         // Nobody is to notice that the followers stand still.

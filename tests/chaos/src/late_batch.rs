@@ -55,6 +55,7 @@ pub(crate) fn run(binary: &Path, dir: &Path, guard: Guard, recorder: &Arc<Record
         dir: dir.to_owned(),
         brokers: 3,
         controllers: 3,
+        replicas: 3,
         disks: 1,
         hinderable: false,
         settings: vec![(

@@ -120,7 +120,11 @@ fn main() -> ExitCode {
             // First of all, whatever comes after.
             println!("seed {seed}");
             let shape = Shape {
-                brokers: if deck == Deck::Moving { 4 } else { 3 },
+                brokers: if matches!(deck, Deck::Moving | Deck::Healing) {
+                    4
+                } else {
+                    3
+                },
                 controllers: 3,
                 partitions: 3,
                 disks: if deck == Deck::Operator { 2 } else { 1 },
@@ -215,7 +219,7 @@ fn chaos(ottla: &Path, dir: &Path, game: Game) -> anyhow::Result<bool> {
 fn tell_what_happened(happened: &Happened, deck: Deck) {
     println!("faults: {:?}", happened.faults);
     match deck {
-        Deck::Usual | Deck::Voters => {}
+        Deck::Usual | Deck::Voters | Deck::Healing => {}
         Deck::Moving => println!("partitions got other replicas {} times", happened.moves),
         Deck::Slow => println!(
             "{} system calls were late; settings were changed {} times",

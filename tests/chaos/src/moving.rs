@@ -26,9 +26,9 @@ pub(crate) struct Mover<'a> {
 }
 
 impl<'a> Mover<'a> {
-    /// Where the deck has one.
+    /// Where replicas move in the deck.
     pub(crate) fn of(deck: Deck, binary: &'a Path, targets: [&'a Target; 3], brokers: u32) -> Option<Self> {
-        (deck == Deck::Moving).then(|| Self {
+        matches!(deck, Deck::Moving | Deck::Healing).then(|| Self {
             binary,
             targets,
             brokers,

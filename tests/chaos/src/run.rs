@@ -22,7 +22,7 @@ use crate::{
     reader::{self, OfKeys, OfValues},
     recorder::{Recorder, Topic},
     replicas,
-    schedule::{Deck, Schedule, Shape},
+    schedule::{Deck, Schedule, Shape, healing},
     settings,
     topic::TopicView,
     transactions::{self, OfTransactions},
@@ -151,7 +151,9 @@ pub(crate) fn run(
         );
         let watcher = scope.spawn(|| watch::run(&compacted_view, &addresses, &stop_watching));
         let changer = slow.then(|| scope.spawn(|| settings::run(binary, &target, seed, &stop_writing)));
-        let moves = mover.map(|mover| scope.spawn(move || mover.run(seed)));
+        let moves = mover
+            .filter(|_| deck == Deck::Moving)
+            .map(|mover| scope.spawn(move || mover.run(seed)));
         let played = play(&mut cluster, &view, game, mover, recorder, &mut happened);
         // Whatever happened: nobody is left running.
         mover.inspect(|mover| mover.stop());
@@ -228,13 +230,22 @@ fn cluster_config(binary: &Path, dir: &Path, game: Game) -> ClusterConfig {
         // A wrong clock has no more than seconds to delete something.
         settings.push(("log.retention.check.interval.ms", "500".to_owned()));
     }
+    let mut replicas = shape.brokers;
+    if deck == Deck::Healing {
+        settings.push((
+            "ottla.replica.recovery.delay.ms",
+            healing::RECOVERY_DELAY_MS.to_string(),
+        ));
+        replicas = healing::REPLICAS;
+    }
     ClusterConfig {
         binary: binary.to_owned(),
         dir: dir.to_owned(),
         brokers: shape.brokers,
         controllers: shape.controllers,
+        replicas,
         disks: shape.disks,
-        hinderable: deck == Deck::Slow,
+        hinderable: matches!(deck, Deck::Slow | Deck::Healing),
         settings,
     }
 }

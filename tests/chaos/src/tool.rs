@@ -1,15 +1,46 @@
 //! The program under test as an operator's tool, beside everything else.
 
 use std::{
-    path::Path,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 
 const LOOK: Duration = Duration::from_millis(20);
+/// A command succeeds within this, whoever dies meanwhile and comes back.
+const PATIENCE: Duration = Duration::from_secs(180);
+const AGAIN: Duration = Duration::from_millis(200);
+
+/// The tool, for one cluster.
+#[derive(Debug)]
+pub(crate) struct Tool {
+    pub(crate) binary: PathBuf,
+    pub(crate) bootstrap: String,
+}
+
+impl Tool {
+    /// Runs a command again and again, until it succeeds.
+    pub(crate) fn insist(&self, command: &[&str]) -> anyhow::Result<()> {
+        self.insist_on_any(&[command])
+    }
+
+    /// Runs the commands in turns, until one succeeds.
+    pub(crate) fn insist_on_any(&self, commands: &[&[&str]]) -> anyhow::Result<()> {
+        let deadline = Instant::now() + PATIENCE;
+        let is_late = || Instant::now() > deadline;
+        for command in commands.iter().cycle() {
+            if run_until(&self.binary, &self.bootstrap, command, is_late)? {
+                break;
+            }
+            ensure!(!is_late(), "`ottla {}` never succeeded", commands[0].join(" "));
+            std::thread::sleep(AGAIN);
+        }
+        Ok(())
+    }
+}
 
 /// Runs a command to its end, or until told to stop; says whether it succeeded. In an election of controllers some do
 /// not.
@@ -18,6 +49,15 @@ pub(crate) fn run(
     bootstrap: &str,
     arguments: &[&str],
     stop: &AtomicBool,
+) -> anyhow::Result<bool> {
+    run_until(binary, bootstrap, arguments, || stop.load(Ordering::Relaxed))
+}
+
+fn run_until(
+    binary: &Path,
+    bootstrap: &str,
+    arguments: &[&str],
+    is_over: impl Fn() -> bool,
 ) -> anyhow::Result<bool> {
     let mut command = Command::new(binary)
         .args(arguments)
@@ -31,7 +71,7 @@ pub(crate) fn run(
         if let Some(status) = command.try_wait()? {
             return Ok(status.success());
         }
-        if stop.load(Ordering::Relaxed) {
+        if is_over() {
             command.kill()?;
             command.wait()?;
             return Ok(false);

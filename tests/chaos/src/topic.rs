@@ -30,6 +30,7 @@ pub(crate) struct PartitionState {
     pub(crate) partition: Partition,
     /// `None` where there is none.
     pub(crate) leader: Option<u32>,
+    pub(crate) replicas: BTreeSet<i32>,
     pub(crate) in_sync: BTreeSet<i32>,
 }
 
@@ -45,6 +46,10 @@ impl TopicView {
             consumer,
             topics: targets.iter().map(|target| target.topic.clone()).collect(),
         })
+    }
+
+    pub(crate) fn first_topic(&self) -> &str {
+        &self.topics[0]
     }
 
     /// All partitions of all topics.
@@ -68,6 +73,7 @@ impl TopicView {
             .map(|partition| PartitionState {
                 partition: partition.id(),
                 leader: u32::try_from(partition.leader()).ok(),
+                replicas: partition.replicas().iter().copied().collect(),
                 in_sync: partition.isr().iter().copied().collect(),
             })
             .collect())
@@ -75,7 +81,7 @@ impl TopicView {
 
     /// The broker that leads a partition of the first topic; `None` while none does, or nobody says so.
     pub(crate) fn leader(&self, partition: Partition) -> Option<u32> {
-        let states = self.partitions_of(&self.topics[0]).ok()?;
+        let states = self.partitions_of(self.first_topic()).ok()?;
         states
             .iter()
             .find(|state| state.partition == partition)
@@ -84,26 +90,37 @@ impl TopicView {
 
     /// Waits until every partition has a leader and so many replicas in sync.
     pub(crate) fn wait_in_sync(&self, replicas: u32, patience: Duration) -> anyhow::Result<()> {
+        let is_whole =
+            |state: &PartitionState| state.leader.is_some() && state.in_sync.len() >= replicas as usize;
+        self.wait_for_all(is_whole, patience)
+            .context("not every replica is in sync")
+    }
+
+    /// Waits until no partition has a replica on this broker.
+    pub(crate) fn wait_emptied(&self, broker: u32, patience: Duration) -> anyhow::Result<()> {
+        self.wait_for_all(|state| !state.replicas.contains(&(broker as i32)), patience)
+            .with_context(|| format!("broker {broker} still has replicas"))
+    }
+
+    fn wait_for_all(
+        &self,
+        holds: impl Fn(&PartitionState) -> bool,
+        patience: Duration,
+    ) -> anyhow::Result<()> {
         let deadline = Instant::now() + patience;
         // A broker that has just come back may still tell the past: it has to be so twice.
         let mut twice = false;
         loop {
             let states = self.partitions();
-            let healed = states.as_ref().is_ok_and(|states| {
-                let whole = |state: &PartitionState| {
-                    state.leader.is_some() && state.in_sync.len() >= replicas as usize
-                };
-                !states.is_empty() && states.iter().all(whole)
-            });
+            let healed = states
+                .as_ref()
+                .is_ok_and(|states| !states.is_empty() && states.iter().all(&holds));
             if healed && twice {
                 return Ok(());
             }
             twice = healed;
             if Instant::now() > deadline {
-                bail!(
-                    "not every replica is in sync after {} s: {states:?}",
-                    patience.as_secs()
-                );
+                bail!("after {} s: {states:?}", patience.as_secs());
             }
             std::thread::sleep(LOOK);
         }

@@ -117,6 +117,7 @@ mod tests {
         [PartitionState {
             partition: 0,
             leader: Some(1),
+            replicas: [1, 2].into(),
             in_sync: in_sync.iter().copied().collect(),
         }]
     }

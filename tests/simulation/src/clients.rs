@@ -63,7 +63,7 @@ impl World {
 
     /// Creates what is not there, once brokers are live and nothing is in flight.
     pub(crate) fn create_missing(&mut self) {
-        let live = self.truth.live_brokers().count() as i32 == self.context.plan.brokers;
+        let live = self.truth.live_brokers().count() as i32 >= self.context.plan.founders();
         let term = self.term;
         let Some(active) = self.actives.iter_mut().find(|active| active.term == term) else {
             return;
@@ -182,7 +182,7 @@ fn create(active: &mut Active, number: u64, context: &mut Context) {
         assignments: vec![protocol::grpc::v1::ReplicaAssignment {
             partition: 0,
             brokers: (1..=brokers)
-                .map(|n| (n as u64 + number) as i32 % context.plan.brokers + 1)
+                .map(|n| (n as u64 + number) as i32 % context.plan.founders() + 1)
                 .collect(),
         }],
         configs: Vec::new(),

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use controller::decisions::{
-    self, Now, Outcome, ProbeResult, ReplicaLimits, SessionAction, SessionId, SessionTracker, View,
+    self, Balancer, FullDirectories, Now, Outcome, ProbeResult, ReplicaLimits, SessionAction, SessionId,
+    SessionTracker, View,
 };
 use metadata::{BrokerRegistration, ClusterImage, configs::NodeDefaults, records};
 use protocol::grpc::v1::{
@@ -100,6 +101,7 @@ pub(crate) struct Active {
     pub(crate) compared: Option<Offset>,
     speculative: ClusterImage,
     tracker: SessionTracker,
+    balancer: Balancer,
     links: BTreeMap<BrokerId, Link>,
     /// Proposed and not settled, in order.
     pub(crate) in_flight: VecDeque<Proposal>,
@@ -129,6 +131,7 @@ impl Active {
             compared: None,
             speculative: image.clone(),
             tracker: SessionTracker::new(SESSION_TIMEOUT, image, Now(now)),
+            balancer: Balancer::default(),
             links: BTreeMap::new(),
             in_flight: VecDeque::new(),
             appended: Vec::new(),
@@ -238,6 +241,7 @@ impl Active {
     ) {
         self.claim = claim;
         self.sequence = 0;
+        self.balancer = Balancer::default();
         self.committed = image.clone();
         self.speculative = image.clone();
         let absent = |broker: &&Arc<BrokerRegistration>| !self.links.contains_key(&broker.id);
@@ -279,6 +283,21 @@ impl Active {
                 |_| Waiting::Nobody,
             );
         }
+    }
+
+    pub(crate) fn balance(&mut self, context: &mut Context) {
+        let mut balancer = std::mem::take(&mut self.balancer);
+        let (now, mut begun) = (context.now, 0);
+        self.decide(
+            context,
+            |view| balancer.tick(view, &FullDirectories::default(), Now(now), now),
+            |moves| {
+                begun = moves.len() as u64;
+                Waiting::Nobody
+            },
+        );
+        context.checker.counts.balancer_moves += begun;
+        self.balancer = balancer;
     }
 
     pub(crate) fn probed(

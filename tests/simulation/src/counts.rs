@@ -24,6 +24,10 @@ pub struct Counts {
     pub settings: u64,
     /// Times that a partition was given other replicas, or its old ones back.
     pub reassignments: u64,
+    /// Moves of replicas that the balancer began.
+    pub balancer_moves: u64,
+    /// Brokers that never came back.
+    pub lost_brokers: u64,
     /// Times that a broker gave up its leaderships.
     pub resignations: u64,
     /// Reads for followers that came from a log which was cut while the disk was waited for.
@@ -53,6 +57,8 @@ impl AddAssign for Counts {
         self.full_disks += other.full_disks;
         self.settings += other.settings;
         self.reassignments += other.reassignments;
+        self.balancer_moves += other.balancer_moves;
+        self.lost_brokers += other.lost_brokers;
         self.resignations += other.resignations;
         self.crossed_reads += other.crossed_reads;
         self.elections += other.elections;
@@ -76,6 +82,8 @@ impl fmt::Display for Counts {
             full_disks,
             settings,
             reassignments,
+            balancer_moves,
+            lost_brokers,
             resignations,
             crossed_reads,
             elections,
@@ -89,7 +97,8 @@ impl fmt::Display for Counts {
             out,
             "{events} events, {faults} faults ({unsynced_losses} losses of unsynced records, {disk_losses} of \
              disks, {directory_failures} failures of directories, {full_disks} full ones), {moves} moves, {settings} \
-             settings, {reassignments} reassignments, {resignations} resignations, {crossed_reads} reads crossed by a cut, {elections} leaderships, \
+             settings, {reassignments} reassignments, {balancer_moves} moves by the balancer, {lost_brokers} brokers lost for good, \
+             {resignations} resignations, {crossed_reads} reads crossed by a cut, {elections} leaderships, \
              {truncations} truncations, {acknowledgements} records acknowledged, {acknowledgements_by_leader} by their \
              leaders alone, {duplicates} duplicates recognised, {reads} reads"
         )

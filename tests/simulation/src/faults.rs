@@ -134,9 +134,8 @@ impl World {
 
     /// A disk is lost, whatever else is going on: with `min.insync.replicas` 2 one of them may be, until
     /// everything that was on it is there again.
-    fn wipe(&mut self, node: Node, back_after: u64) {
-        self.note_recoveries();
-        if self.brokers.iter().any(|broker| broker.hurt) {
+    pub(crate) fn wipe(&mut self, node: Node, back_after: u64) {
+        if !self.may_lose_a_disk() {
             return;
         }
         self.crash(node, false, back_after);
@@ -158,8 +157,7 @@ impl World {
     /// One of a broker's directories fails, under its process or while there is none, and is mended later. It
     /// counts as a lost disk, as whose it may end.
     fn fail_directory(&mut self, node: Node, span: u64) {
-        self.note_recoveries();
-        if self.brokers.iter().any(|broker| broker.hurt) || self.paused.contains_key(&node) {
+        if !self.may_lose_a_disk() || self.paused.contains_key(&node) {
             return;
         }
         self.context.checker.counts.directory_failures += 1;
@@ -201,11 +199,16 @@ impl World {
         });
     }
 
+    pub(crate) fn may_lose_a_disk(&mut self) -> bool {
+        self.note_recoveries();
+        !self.brokers.iter().any(|broker| broker.hurt)
+    }
+
     /// Whose disk was wiped or has failed, and who is in sync everywhere again: by what was decided since its last
     /// start, for what was decided before may still be on its way into the log.
     fn note_recoveries(&mut self) {
         let partitions = self.partitions();
-        let reassigns = self.context.plan.reassigns;
+        let reassigns = self.context.plan.reassigns || self.context.plan.balances;
         for broker in self.brokers.iter_mut().filter(|broker| {
             broker.hurt && !broker.wiped && broker.disk.directories.iter().all(|at| !at.failed)
         }) {
@@ -235,7 +238,7 @@ impl World {
         self.after(span, Event::Unblock(from, to));
     }
 
-    /// Faults end; everybody comes back. `None`: the cluster became whole, by then; else which invariant does
+    /// Faults end; everybody comes back who is not lost for good. `None`: the cluster became whole, by then; else which invariant does
     /// not hold, and why.
     pub(crate) fn heal(&mut self) -> Option<(&'static str, String)> {
         const PATIENCE: u64 = 120_000;

@@ -1,9 +1,9 @@
 //! A whole cluster in one thread and virtual time: the product's own decisions, image, partition and
 //! stream state machines, over a network that loses and delays, disks that lose what was not synced,
 //! directories that fail while replicas move between them and between brokers, reads and images that wait for slow disks, settings that
-//! change, and processes that die, stand still and come back. One seed is one run.
+//! change, and processes that die, stand still and come back. Brokers join, are drained and are lost for good. One seed is one run.
 //!
-//! Real: `controller::decisions` with its session tracker, `metadata::ClusterImage::apply`,
+//! Real: `controller::decisions` with its session tracker and its balancer, `metadata::ClusterImage::apply`,
 //! `replication::PartitionState`, `replication::streams::stream_state`. Modelled: Raft (a list with what
 //! Raft promises), logs (records in memory with durable ends, epochs and generations), the thin shells.
 //!
@@ -31,6 +31,7 @@
 //!
 //! What is deleted for its age has a world of its own, in which weeks pass: [`clocks`]. So have [`transactions`].
 
+mod balancing;
 mod broker;
 mod checker;
 mod clients;

@@ -60,7 +60,9 @@ impl World {
     fn draw_replicas(&mut self) -> BrokerIds {
         let random = &mut self.context.random;
         let mut left: Vec<i32> = (1..=self.context.plan.brokers).collect();
-        let count = random.between(FEWEST.min(left.len() as u64), left.len() as u64);
+        // Where a broker may be lost for good, another one must be left to take its place.
+        let most = self.context.plan.founders() as u64;
+        let count = random.between(FEWEST.min(most), most);
         let mut ids = Vec::new();
         for _ in 0..count {
             let id = random.pick(&left).unwrap_or(1);
@@ -72,7 +74,7 @@ impl World {
 }
 
 /// Every node knows what this version may write.
-fn finalize() -> Outcome<()> {
+pub(crate) fn finalize() -> Outcome<()> {
     let feature = FeatureRecord {
         name: METADATA_VERSION.to_owned(),
         level: REASSIGNMENT.into(),

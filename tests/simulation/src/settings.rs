@@ -80,6 +80,7 @@ pub struct Settings {
 
 /// Seeds below it are the runs that they were before replicas moved between brokers: the controls are found in them.
 const FIRST_THAT_REASSIGNS: u64 = 100;
+const FIRST_THAT_BALANCES: u64 = 125;
 
 /// The run's parameters, drawn anew for each seed: some runs see one kind of fault often and another
 /// never, which finds more than the same mixture every time.
@@ -110,6 +111,8 @@ pub(crate) struct Plan {
     pub(crate) directories: usize,
     /// Whether partitions get other replicas now and then.
     pub(crate) reassigns: bool,
+    /// Whether the balancer runs: then the last broker joins late, and one is lost for good.
+    pub(crate) balances: bool,
 }
 
 impl Plan {
@@ -117,8 +120,9 @@ impl Plan {
         let lag = random.pick(&[1_000, 3_000, 10_000]).unwrap_or(10_000);
         // From a sequence of its own, so that a seed keeps its other choices.
         let mut disks = Random::new(seed.rotate_left(32) ^ 0x5d);
+        let brokers = random.between(3, 4) as i32;
         Self {
-            brokers: random.between(3, 4) as i32,
+            brokers,
             topics: random.between(1, 2),
             lag_max: Duration::from_millis(lag),
             trouble: random.between(8_000, 25_000),
@@ -134,6 +138,14 @@ impl Plan {
             // From a sequence of its own: a seed with one directory is the run that it was before there were two.
             directories: Random::new(!seed).between(1, 2) as usize,
             reassigns: seed >= FIRST_THAT_REASSIGNS && Random::new(seed.rotate_left(16) ^ 0x2a).chance(50),
+            balances: seed >= FIRST_THAT_BALANCES
+                && brokers > 3
+                && Random::new(seed.rotate_left(8) ^ 0x17).chance(70),
         }
+    }
+
+    /// Brokers that are there from the beginning.
+    pub(crate) fn founders(&self) -> i32 {
+        self.brokers - i32::from(self.balances)
     }
 }

@@ -40,6 +40,11 @@ pub(crate) enum Event {
     Configure,
     /// A partition gets other replicas.
     Reassign,
+    /// A round of the balancer.
+    Balance,
+    Drain,
+    /// A broker goes for good.
+    Lose,
     Hang(Hang),
     Fault,
     Elect,
@@ -102,6 +107,8 @@ pub(crate) struct World {
     pub(crate) blocked: BTreeSet<(Node, Node)>,
     pub(crate) paused: BTreeMap<Node, Vec<Event>>,
     pub(crate) hangs: Hangs,
+    /// The broker that never starts again.
+    pub(crate) lost: Option<Node>,
     pub(crate) healing: bool,
     /// A hash of everything that has happened: equal runs have equal traces.
     pub(crate) trace: u64,
@@ -129,6 +136,7 @@ impl World {
             blocked: BTreeSet::new(),
             paused: BTreeMap::new(),
             hangs: Hangs::default(),
+            lost: None,
             healing: false,
             trace: 0,
         };
@@ -145,7 +153,12 @@ impl World {
                 wiped: false,
                 hurt: false,
             });
-            world.after(0, Event::Start(id));
+            let joins_at = if id <= plan.founders() {
+                0
+            } else {
+                world.some_time()
+            };
+            world.after(joins_at, Event::Start(id));
         }
         world.after(0, Event::Elect);
         world.after(1_500, Event::Write);
@@ -161,7 +174,18 @@ impl World {
         if plan.reassigns {
             world.after(2_000, Event::Reassign);
         }
+        if plan.balances {
+            let lost_at = world.some_time();
+            world.after(lost_at, Event::Lose);
+            world.after(2_000, Event::Balance);
+            world.after(2_000, Event::Drain);
+        }
         world
+    }
+
+    /// While faults go on.
+    fn some_time(&mut self) -> u64 {
+        self.context.random.between(2_500, self.context.plan.trouble)
     }
 
     pub(crate) fn after(&mut self, delay: u64, event: Event) {
@@ -273,6 +297,9 @@ impl World {
             Event::Consume => self.consume(),
             Event::Configure => self.configure(),
             Event::Reassign => self.reassign(),
+            Event::Balance => self.balance(),
+            Event::Drain => self.drain(),
+            Event::Lose => self.lose_broker(),
             Event::Hang(hang) => self.go_on_hanging(hang),
             Event::Fault => self.fault(),
             Event::Elect => self.elect(),
@@ -334,6 +361,9 @@ impl World {
     }
 
     fn start(&mut self, node: Node) {
+        if self.lost == Some(node) {
+            return;
+        }
         let Some(broker) = self.broker(node).filter(|broker| broker.process.is_none()) else {
             return;
         };

@@ -2,7 +2,7 @@
 //!
 //! Longer runs are the same code: `cargo run --release -p simulation -- --seeds 2000`.
 
-use simulation::{Mutation, Settings, command, run};
+use simulation::{Counts, Mutation, Settings, command, run};
 
 /// The first violation in these seeds: the invariant's name, and a sentence.
 fn first_violation(
@@ -36,6 +36,22 @@ fn seeds_that_reassign_partitions_hold() {
     if let Some((_, what)) = first_violation(100..125, None) {
         panic!("{what}");
     }
+}
+
+/// From here on, a third of the seeds have the balancer, a broker that joins, and one that is lost for good.
+#[test]
+fn seeds_that_heal_by_themselves_hold() {
+    let mut counts = Counts::default();
+    for seed in 125..150 {
+        let settings = Settings { seed, mutation: None };
+        let report = run(settings);
+        assert_eq!(report.violation, None, "again: {}", command(settings));
+        counts += report.counts;
+    }
+    assert!(
+        counts.lost_brokers > 0 && counts.balancer_moves > counts.lost_brokers,
+        "{counts}"
+    );
 }
 
 #[test]

@@ -16,6 +16,8 @@ use std::{
 use anyhow::{Context, ensure};
 use uuid::Uuid;
 
+use crate::tool::Tool;
+
 use self::{forwarder::Forwarder, node::Blueprint, ports::Ports, properties::Properties};
 
 pub(crate) use self::{node::Node, slow_disk::LateCalls};
@@ -37,6 +39,8 @@ pub(crate) struct ClusterConfig {
     pub(crate) dir: PathBuf,
     pub(crate) brokers: u32,
     pub(crate) controllers: u32,
+    /// Of each partition of new topics.
+    pub(crate) replicas: u32,
     /// Log directories of each broker.
     pub(crate) disks: usize,
     /// Whether clocks can be set, and connections made silent.
@@ -50,6 +54,7 @@ pub(crate) struct ClusterConfig {
 pub(crate) struct Cluster {
     binary: PathBuf,
     id: String,
+    replicas: u32,
     brokers: Vec<Node>,
     controllers: Vec<Node>,
     /// Every controller's `node.id` and port, as all nodes know them.
@@ -146,6 +151,7 @@ impl Cluster {
         let mut cluster = Self {
             binary: config.binary.clone(),
             id: ottla(&config.binary, &["random-cluster-id"])?.trim().to_owned(),
+            replicas: config.replicas,
             brokers,
             controllers,
             voters,
@@ -197,9 +203,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// The program under test.
-    pub(crate) fn binary(&self) -> &Path {
-        &self.binary
+    /// The program under test, as an operator uses it.
+    pub(crate) fn tool(&self) -> Tool {
+        Tool {
+            binary: self.binary.clone(),
+            bootstrap: self.bootstrap.clone(),
+        }
     }
 
     /// Runs a command that creates something, again until it succeeds: a broker that the machine gave no
@@ -218,7 +227,7 @@ impl Cluster {
         }
     }
 
-    /// A topic with a replica on every broker; its name begins with `name`. `configs` are keys and values.
+    /// A topic whose name begins with `name`. `configs` are keys and values.
     pub(crate) fn create_topic(
         &self,
         name: &str,
@@ -226,7 +235,7 @@ impl Cluster {
         configs: &[(&str, String)],
     ) -> anyhow::Result<String> {
         let topic = format!("{name}-{}", Uuid::new_v4().simple());
-        let (partitions, factor) = (partitions.to_string(), self.brokers.len().to_string());
+        let (partitions, factor) = (partitions.to_string(), self.replicas.to_string());
         let mut arguments = vec![
             "topics",
             "create",

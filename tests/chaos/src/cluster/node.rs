@@ -67,6 +67,8 @@ pub(crate) struct Node {
     /// The child's pid, or 0.
     process: Arc<AtomicU32>,
     paused: bool,
+    /// Its machine is gone: nothing starts it.
+    is_lost: bool,
     slow_disk: Option<SlowDisk>,
     /// System calls that were late so far.
     pub(crate) late_calls: usize,
@@ -100,6 +102,7 @@ impl Node {
             child: None,
             process: Arc::default(),
             paused: false,
+            is_lost: false,
             slow_disk: None,
             late_calls: 0,
         };
@@ -146,7 +149,7 @@ impl Node {
 
     /// Starts the process; it is not waited for.
     pub(crate) fn start(&mut self) -> anyhow::Result<()> {
-        if self.child.is_some() {
+        if self.child.is_some() || self.is_lost {
             return Ok(());
         }
         let log = open_log(&self.log)?;
@@ -272,6 +275,19 @@ impl Node {
     pub(crate) fn wipe(&self) -> anyhow::Result<()> {
         assert!(self.child.is_none(), "{} runs on the data that goes", self.name);
         fs::remove_dir_all(&self.folder).with_context(|| format!("cannot remove {}", self.folder.display()))
+    }
+
+    /// `kill -9`, and its disk is gone; it stays away until [`Node::replace`].
+    pub(crate) fn lose(&mut self) -> anyhow::Result<()> {
+        self.kill()?;
+        self.is_lost = true;
+        self.wipe()
+    }
+
+    /// A blank one starts in the place of one that was lost.
+    pub(crate) fn replace(&mut self) -> anyhow::Result<()> {
+        self.is_lost = false;
+        self.start()
     }
 
     /// How the process ended, where it did so by itself.

@@ -1,4 +1,4 @@
-//! Slow disks, silent connections, wrong clocks: everybody lives, and perhaps somebody is killed just then.
+//! Slow and full disks, silent connections, wrong clocks: everybody lives, and perhaps somebody is killed just then.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -10,6 +10,10 @@ use crate::{
     schedule::{DiskCall, Hindrance, Kill, Victim},
 };
 
+/// A reserve that no disk has: brokers take theirs for full.
+const RESERVE: &str = "ottla.disk.reserve.bytes";
+const EXABYTE: u64 = 1 << 60;
+
 /// What has to be undone.
 #[derive(Debug)]
 enum Hindered {
@@ -20,6 +24,8 @@ enum Hindered {
         to: u32,
     },
     Clock(Victim),
+    /// By `node.id`.
+    FullDisk(String),
 }
 
 impl Injector<'_> {
@@ -77,6 +83,15 @@ impl Injector<'_> {
                     hindered.push(Hindered::Silence { from, to });
                 }
             }
+            Hindrance::FullDisk(victim) => {
+                for id in ids(cluster, self.resolve(cluster, [victim])) {
+                    let (id, full) = (id.to_string(), format!("{RESERVE}={EXABYTE}"));
+                    cluster
+                        .tool()
+                        .insist(&["configs", "alter", "--broker", &id, "--set", &full])?;
+                    hindered.push(Hindered::FullDisk(id));
+                }
+            }
             &Hindrance::Clock {
                 victim,
                 ahead_hours,
@@ -98,25 +113,10 @@ impl Injector<'_> {
     }
 
     fn kill_meanwhile(&self, cluster: &mut Cluster, for_ms: u64, killed: Option<Kill>) -> anyhow::Result<()> {
-        let Some(Kill {
-            victim,
-            after_ms,
-            down_ms,
-        }) = killed
-        else {
-            wait(for_ms);
-            return Ok(());
-        };
-        wait(after_ms);
-        let victims = self.resolve(cluster, [&victim]);
-        for &victim in &victims {
-            node(cluster, victim).kill()?;
+        if let Some(kill) = killed {
+            self.kill(cluster, kill)?;
         }
-        wait(down_ms);
-        for &victim in &victims {
-            node(cluster, victim).start()?;
-        }
-        wait(for_ms - after_ms);
+        wait(for_ms - killed.map_or(0, |kill| kill.after_ms));
         Ok(())
     }
 }
@@ -125,6 +125,9 @@ fn undo(cluster: &mut Cluster, hindered: &Hindered) -> anyhow::Result<()> {
     match *hindered {
         Hindered::Disk(victim) => node(cluster, victim).disk_is_well()?,
         Hindered::Silence { from, to } => cluster.forwarder()?.open(from, to),
+        Hindered::FullDisk(ref id) => cluster
+            .tool()
+            .insist(&["configs", "alter", "--broker", id, "--delete", RESERVE])?,
         Hindered::Clock(victim) => {
             let clock = node(cluster, victim).clock.as_ref();
             clock.map_or(Ok(()), |clock| clock.set(0))?;

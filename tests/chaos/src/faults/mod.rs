@@ -1,6 +1,7 @@
 //! Does to the cluster what the schedule says.
 
 mod hinder;
+mod operations;
 mod operator;
 mod voters;
 
@@ -12,7 +13,7 @@ use std::{
 use crate::{
     cluster::{Cluster, Node},
     recorder::Recorder,
-    schedule::{End, Fault, Victim},
+    schedule::{End, Fault, Kill, Victim},
     topic::TopicView,
     watch,
 };
@@ -121,9 +122,30 @@ impl<'a> Injector<'a> {
                 cluster.start_all()?;
             }
             Fault::ReplaceController { controller, killed } => {
-                self.replace_controller(cluster, *controller, *killed)?;
+                let meanwhile =
+                    |cluster: &mut Cluster| killed.map_or(Ok(()), |kill| self.kill(cluster, kill));
+                voters::replace_controller(cluster, *controller, meanwhile)?;
             }
+            Fault::Amid {
+                operation,
+                after_ms,
+                fault,
+            } => self.amid(cluster, operation, *after_ms, fault)?,
             Fault::Mistake { mistake, end, for_ms } => self.mistake(cluster, *mistake, *end, *for_ms)?,
+        }
+        Ok(())
+    }
+
+    /// Returns when the victim is back.
+    fn kill(&self, cluster: &mut Cluster, kill: Kill) -> anyhow::Result<()> {
+        wait(kill.after_ms);
+        let victims = self.resolve(cluster, [&kill.victim]);
+        for &victim in &victims {
+            node(cluster, victim).kill()?;
+        }
+        wait(kill.down_ms);
+        for &victim in &victims {
+            node(cluster, victim).start()?;
         }
         Ok(())
     }

@@ -58,8 +58,27 @@ pub(crate) enum Fault {
     /// `kill -9` of a controller whose disk is gone for good. A new one under its id gets its place in the quorum; somebody
     /// may be killed just then.
     ReplaceController { controller: u32, killed: Option<Kill> },
+    /// The operation begins, the fault comes in its middle, and the operation ends.
+    Amid {
+        operation: Operation,
+        after_ms: u64,
+        fault: Box<Self>,
+    },
     /// Nodes end and start once with a mistake of those who run them; then everything is put right.
     Mistake { mistake: Mistake, end: End, for_ms: u64 },
+}
+
+/// A change of who holds what.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Operation {
+    /// `kill -9`, for good. Once others have its replicas it is decommissioned, and a blank one joins.
+    LoseBroker(Victim),
+    /// A broker hands over everything, and then takes replicas again.
+    Drain(Victim),
+    /// The new replicas of each partition of the first topic.
+    Reassign(Vec<Vec<u32>>),
+    /// As [`Fault::ReplaceController`].
+    ReplaceController(u32),
 }
 
 /// A death in the middle of something else.
@@ -86,6 +105,8 @@ pub(crate) enum Hindrance {
         from: BTreeSet<Victim>,
         to: BTreeSet<Victim>,
     },
+    /// A broker's disk is down to its reserve.
+    FullDisk(Victim),
     /// A machine's clock is wrong by so many hours, and right again afterwards.
     Clock {
         victim: Victim,
@@ -189,6 +210,12 @@ impl Fault {
             Self::WipeDisk { .. } => "wipe-disk",
             Self::MoveControllers { .. } => "move-controllers",
             Self::ReplaceController { .. } => "replace-controller",
+            Self::Amid { operation, .. } => match operation {
+                Operation::LoseBroker(_) => "lose-broker",
+                Operation::Drain(_) => "drain",
+                Operation::Reassign(_) => "reassign",
+                Operation::ReplaceController(_) => "replace-controller",
+            },
             Self::Mistake { mistake, .. } => mistake.kind(),
         }
     }
@@ -198,6 +225,7 @@ impl Fault {
     pub(crate) const fn takes_a_copy(&self) -> bool {
         match self {
             Self::Wipe { .. } | Self::Restore { .. } | Self::WipeDisk { .. } => true,
+            Self::Amid { operation, .. } => matches!(operation, Operation::LoseBroker(_)),
             Self::Mistake { mistake, .. } => mistake.takes_a_copy(),
             _ => false,
         }
@@ -255,6 +283,7 @@ impl fmt::Display for Hindrance {
                 list(victims)
             ),
             Self::Silence { from, to } => write!(f, "{} cannot be heard by {}", list(from), list(to)),
+            Self::FullDisk(victim) => write!(f, "the disk of {victim} is full"),
             Self::Clock {
                 victim,
                 ahead_hours,
@@ -267,6 +296,17 @@ impl fmt::Display for Hindrance {
                 };
                 write!(f, "{victim} {how} {ahead_hours:+} h wrong")
             }
+        }
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LoseBroker(victim) => write!(f, "lose {victim} for good"),
+            Self::Drain(victim) => write!(f, "drain {victim}"),
+            Self::Reassign(plan) => write!(f, "reassign to {plan:?}"),
+            Self::ReplaceController(controller) => write!(f, "replace controller {controller}"),
         }
     }
 }
@@ -335,6 +375,11 @@ impl fmt::Display for Fault {
                 write!(f, "kill -9, wipe and replace controller {controller}")?;
                 killed.map_or(Ok(()), |kill| write!(f, "; {kill}"))
             }
+            Self::Amid {
+                operation,
+                after_ms,
+                fault,
+            } => write!(f, "{operation}; after {after_ms} ms {fault}"),
             Self::Mistake { mistake, end, for_ms } => write!(f, "{end}, and for {for_ms} ms {mistake}"),
         }
     }

@@ -5,6 +5,7 @@
 //! the schedule names the partition.
 
 mod fault;
+pub(crate) mod healing;
 mod operator;
 mod slow;
 #[cfg(test)]
@@ -15,7 +16,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use crate::random::Random;
 
-pub(crate) use fault::{DiskCall, End, Fault, Hindrance, Kill, Mistake, Victim, VotersEdit};
+pub(crate) use fault::{DiskCall, End, Fault, Hindrance, Kill, Mistake, Operation, Victim, VotersEdit};
 pub(crate) use slow::CLOCK_HOURS;
 
 /// What a run's cluster looks like.
@@ -44,6 +45,9 @@ pub(crate) enum Deck {
     Moving,
     /// As the usual one, and controllers are replaced for good.
     Voters,
+    /// Brokers are lost for good, join and are drained, replicas and controllers are exchanged; in the middle of each comes a
+    /// death, a pause, a silent link or a full disk.
+    Healing,
 }
 
 /// A fault and how long it is quiet before it.
@@ -58,6 +62,7 @@ enum Card {
     Usual(usual::Card),
     Slow(slow::Card),
     Operator(operator::Card),
+    Healing(healing::Card),
     ReplaceController,
 }
 
@@ -72,6 +77,7 @@ impl Deck {
                 let usual = usual::DECK.map(Card::Usual).into_iter();
                 usual.chain([Card::ReplaceController; REPLACEMENTS]).collect()
             }
+            Self::Healing => healing::DECK.map(Card::Healing).to_vec(),
             Self::Slow => slow::DECK.map(Card::Slow).to_vec(),
             Self::Operator => operator::DECK.map(Card::Operator).to_vec(),
         }
@@ -80,7 +86,7 @@ impl Deck {
     /// What is played before the first deal.
     fn opening(self) -> Vec<Card> {
         match self {
-            Self::Usual | Self::Slow | Self::Moving | Self::Voters => Vec::new(),
+            Self::Usual | Self::Slow | Self::Moving | Self::Voters | Self::Healing => Vec::new(),
             Self::Operator => operator::OPENING.map(Card::Operator).to_vec(),
         }
     }
@@ -115,6 +121,8 @@ impl Schedule {
             // Sometimes the next fault comes before the last one is over for the cluster.
             Deck::Usual | Deck::Moving | Deck::Voters if random.one_in(3) => random.between(0, 300),
             Deck::Usual | Deck::Moving | Deck::Voters => random.between(500, 4000),
+            // Something is written that has to be copied.
+            Deck::Healing => random.between(1000, 2000),
             // Their faults take time themselves.
             Deck::Slow | Deck::Operator => random.between(0, 1000),
         }
@@ -141,6 +149,7 @@ impl Iterator for Schedule {
             Card::Usual(card) => usual::play(card, dealer),
             Card::Slow(card) => slow::play(card, dealer),
             Card::Operator(card) => operator::play(card, dealer),
+            Card::Healing(card) => healing::play(card, dealer),
             Card::ReplaceController => dealer.replacement(),
         };
         Some(Episode { quiet_ms, fault })

@@ -58,6 +58,11 @@ pub(super) fn play(card: Card, dealer: &mut Dealer) -> Fault {
         Card::SlowAndLate => vec![slow_controllers(dealer), late_metadata(dealer)],
         Card::SlowAndSilent => vec![slow_leader(dealer), silent_broker(dealer.broker(), dealer)],
     };
+    hinder(hindrances, dealer)
+}
+
+/// For some seconds, and perhaps with a death in them.
+pub(super) fn hinder(hindrances: Vec<Hindrance>, dealer: &mut Dealer) -> Fault {
     let for_ms = dealer.random.between(1000, 4000);
     let killed = dealer.random.one_in(2).then(|| Kill {
         victim: if dealer.random.one_in(3) {

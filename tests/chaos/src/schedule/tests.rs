@@ -7,12 +7,13 @@ const SHAPE: Shape = Shape {
     disks: 2,
     session_timeout: Duration::from_secs(3),
 };
-const DECKS: [Deck; 5] = [
+const DECKS: [Deck; 6] = [
     Deck::Usual,
     Deck::Slow,
     Deck::Operator,
     Deck::Moving,
     Deck::Voters,
+    Deck::Healing,
 ];
 
 fn first(deck: Deck, seed: u64, count: usize) -> Vec<Episode> {
@@ -132,6 +133,7 @@ fn what_is_slow_is_so_while_somebody_is_killed() {
                 Hindrance::Silence { from, to } => {
                     assert!(all_exist(&from) && all_exist(&to) && from != to);
                 }
+                Hindrance::FullDisk(_) => unreachable!("{hindrance} is not of the slow deck"),
                 Hindrance::Clock {
                     victim, ahead_hours, ..
                 } => {
@@ -142,6 +144,26 @@ fn what_is_slow_is_so_while_somebody_is_killed() {
     }
     assert!(delays.iter().all(|delay| (50..=5000).contains(delay)));
     assert!(delays.iter().any(|&delay| delay < 100) && delays.iter().any(|&delay| delay > 4000));
+}
+
+#[test]
+fn every_operation_meets_every_kind_of_fault_and_none_of_these_takes_a_second_disk() {
+    let mut met = BTreeSet::new();
+    for episode in first(Deck::Healing, 3, 1000) {
+        let Fault::Amid { fault, .. } = &episode.fault else {
+            unreachable!("{} is not of the healing deck", episode.fault);
+        };
+        assert!(!fault.takes_a_copy());
+        let kind = match &**fault {
+            Fault::Hinder { hindrances, .. } if matches!(hindrances[..], [Hindrance::FullDisk(_)]) => {
+                "full-disk"
+            }
+            Fault::Hinder { .. } => "silence",
+            other => other.kind(),
+        };
+        met.insert((episode.fault.kind(), kind));
+    }
+    assert_eq!(met.len(), 4 * 5, "{met:?}");
 }
 
 #[test]

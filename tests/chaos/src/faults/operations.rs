@@ -1,0 +1,88 @@
+//! Changes of who holds what, with a fault in their middle. Each must come to its end all the same.
+
+use std::time::Duration;
+
+use anyhow::Context;
+
+use super::{Injector, node, voters::replace_controller, wait};
+use crate::{
+    cluster::Cluster,
+    schedule::{Fault, Operation, Victim},
+};
+
+const COPY_RATE: &str = "ottla.replica.recovery.max.bytes.per.second";
+/// Less than producers write: copies are under way for as long as it holds.
+const CRAWL: u64 = 20_000;
+/// After the fault, a broker has handed over everything within this.
+const EMPTIED: Duration = Duration::from_secs(120);
+
+impl Injector<'_> {
+    pub(super) fn amid(
+        &mut self,
+        cluster: &mut Cluster,
+        operation: &Operation,
+        after_ms: u64,
+        fault: &Fault,
+    ) -> anyhow::Result<()> {
+        let leaving = match operation {
+            Operation::LoseBroker(victim) | Operation::Drain(victim) => Some(self.broker(cluster, *victim)),
+            Operation::Reassign(_) | Operation::ReplaceController(_) => None,
+        };
+        let (view, tool) = (self.view, cluster.tool());
+        tool.insist(&[
+            "configs",
+            "alter",
+            "--cluster",
+            "--set",
+            &format!("{COPY_RATE}={CRAWL}"),
+        ])?;
+        let mut strike = |cluster: &mut Cluster| {
+            wait(after_ms);
+            self.inject(cluster, fault)?;
+            tool.insist(&["configs", "alter", "--cluster", "--delete", COPY_RATE])
+        };
+        let broker = || leaving.context("a broker leaves");
+        match operation {
+            Operation::LoseBroker(_) => {
+                let broker = broker()?;
+                cluster.broker(broker).lose()?;
+                // Nobody asks for this: the cluster heals by itself.
+                let healed = strike(cluster).and_then(|()| view.wait_emptied(broker, EMPTIED));
+                let forgotten =
+                    healed.and_then(|()| tool.insist(&["brokers", "decommission", &broker.to_string()]));
+                cluster.broker(broker).replace()?;
+                forgotten
+            }
+            Operation::Drain(_) => {
+                let broker = broker()?;
+                tool.insist(&["brokers", "drain", &broker.to_string()])?;
+                strike(cluster)?;
+                view.wait_emptied(broker, EMPTIED)?;
+                tool.insist(&["brokers", "resume", &broker.to_string()])
+            }
+            Operation::Reassign(plan) => {
+                for (partition, replicas) in plan.iter().enumerate() {
+                    let to: Vec<_> = replicas.iter().map(u32::to_string).collect();
+                    let (topic, partition) = (view.first_topic(), partition.to_string());
+                    let which = [
+                        "partitions",
+                        "reassign",
+                        "--topic",
+                        topic,
+                        "--partition",
+                        &partition,
+                    ];
+                    tool.insist(&[&which[..], &["--to", &to.join(",")]].concat())?;
+                }
+                strike(cluster)
+            }
+            Operation::ReplaceController(controller) => replace_controller(cluster, *controller, strike),
+        }
+    }
+
+    /// The first one, where a partition has no leader.
+    fn broker(&self, cluster: &mut Cluster, victim: Victim) -> u32 {
+        let found = self.resolve(cluster, [&victim]).pop_first();
+        found.map_or(1, |victim| node(cluster, victim).id)
+    }
+}

@@ -1,0 +1,89 @@
+//! The controller's balancer at work while everything else goes on: a broker joins, brokers are drained, one is lost for good.
+
+use controller::decisions::{self, Outcome, View};
+use metadata::{ConfigResource, records};
+use protocol::BrokerId;
+use protocol::features::REASSIGNMENT;
+
+use crate::controller::Waiting;
+use crate::message::Node;
+use crate::reassigning::finalize;
+use crate::world::{Event, World};
+
+/// Between two rounds of the balancer (ms).
+const ROUND: u64 = 500;
+/// Shorter than many a fault: brokers come back while their replicas are rebuilt, or just after.
+const RECOVERY_DELAY: (&str, &str) = ("ottla.replica.recovery.delay.ms", "1500");
+
+const UNCHANGED: Outcome<()> = Outcome {
+    records: Vec::new(),
+    reply: (),
+};
+
+impl World {
+    /// A round of each controller that believes to be the active one.
+    pub(crate) fn balance(&mut self) {
+        self.after(ROUND, Event::Balance);
+        for active in &mut self.actives {
+            if !self.paused.contains_key(&active.node) {
+                active.decide(&mut self.context, prepare, |()| Waiting::Nobody);
+                active.balance(&mut self.context);
+            }
+        }
+    }
+
+    /// Some broker is drained, and the one before it is not any more.
+    pub(crate) fn drain(&mut self) {
+        let next = self.context.random.between(1_000, 8_000);
+        self.after(next, Event::Drain);
+        let brokers = self.context.plan.brokers;
+        // Half of the time it is nobody.
+        let drained = self.context.random.between(1, 2 * brokers as u64) as Node;
+        let drained = (!self.healing).then_some(drained);
+        let term = self.term;
+        let Some(active) = self.actives.iter_mut().find(|active| active.term == term) else {
+            return;
+        };
+        for id in 1..=brokers {
+            let decision = |view: View<'_>| {
+                if drained == Some(id) {
+                    decisions::drain(view, BrokerId(id)).unwrap_or(UNCHANGED)
+                } else {
+                    decisions::resume(view, BrokerId(id))
+                }
+            };
+            active.decide(&mut self.context, decision, |()| Waiting::Nobody);
+        }
+    }
+
+    /// A broker goes with its disk, as soon as no other disk is missing. The cluster must become whole without it.
+    pub(crate) fn lose_broker(&mut self) {
+        if self.healing {
+            return;
+        }
+        let node = self.context.random.between(1, self.context.plan.brokers as u64) as Node;
+        if self.may_lose_a_disk() {
+            self.wipe(node, 0);
+            self.lost = Some(node);
+            self.context.checker.counts.lost_brokers += 1;
+        } else {
+            self.after(ROUND, Event::Lose);
+        }
+    }
+}
+
+/// What the balancer needs of a cluster, one step at a time.
+fn prepare(view: View<'_>) -> Outcome<()> {
+    let (everybody, (key, delay)) = (ConfigResource::ClusterDefault, RECOVERY_DELAY);
+    let settings = view.image.configs.get(&everybody);
+    if view.image.metadata_version() < REASSIGNMENT {
+        finalize()
+    } else if settings.is_some_and(|settings| settings.contains_key(key)) {
+        UNCHANGED
+    } else {
+        Outcome {
+            records: vec![records::config_record(&everybody, key, Some(delay))],
+            reply: (),
+        }
+    }
+}
