@@ -6,7 +6,7 @@
 #                    [--only ottla|kafka] [--out DIR] [--base-port P]
 #
 # --groups compares groups, commits, coordinators' failovers and the log cleaner instead of plain records, --transactions
-# what transactions take, --workloads small and compressed records, single ones and 10,000 partitions too.
+# what transactions take, --workloads small and compressed records, single ones and thousands of partitions too.
 # Fetches and builds what it needs, needs nobody while it runs, and leaves only its results behind:
 # DIR/results.json (every measurement, as it comes), DIR/tables.md and DIR/run.log (where it is). --publish
 # writes the tables and the measurements to bench/results/ too.

@@ -173,9 +173,14 @@ class Scene:
 def heal(cluster: GrowingCluster, arguments: argparse.Namespace) -> None:
     scene = Scene(cluster, arguments, brokers=4)
     scene.quiet("before", brokers=4)
-    with scene.under_load(f"kill -9 to three replicas in sync, {RECOVERY_DELAY_SECONDS} s of delay included"):
+    # Apart, since a client takes up to a second to find new leaders, whatever is copied later.
+    with scene.under_load("kill -9, and the failover"):
+        killed = time.monotonic()
         cluster.broker(4).kill()
+        time.sleep(RECOVERY_DELAY_SECONDS - 2)
+    with scene.under_load("while replicas are rebuilt"):
         wait_until(lambda: scene.is_whole(without=4))
+    print(f"  three replicas in sync {time.monotonic() - killed:.0f} s after the kill, {RECOVERY_DELAY_SECONDS} s of delay included")
     scene.quiet("after", brokers=3)
     scene.check_records()
 

@@ -21,7 +21,7 @@ from pathlib import Path
 
 import scale
 from compare import wire
-from confluent_kafka import KafkaException, Producer
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
 from scale import FETCH, PATIENCE, ROOT, Broker, ask, connected
 from security import TOPIC, paced, percentile
@@ -55,22 +55,43 @@ def fill(server: Broker, topic: str, partitions: int, records: int, size: int) -
 
 
 def tell_memory(server: Broker, held: list[socket.socket]) -> None:
-    resident = server.resident_mb()
+    resident = int(Path(f"/proc/{server.pid}/status").read_text().split("VmHWM:")[1].split()[0]) * 1024 / 1e6
     for connection in held:
         connection.close()
     time.sleep(2)
-    print(f"  MB resident: {resident:.0f}, after they have closed {server.resident_mb():.0f}")
+    print(f"  MB resident at most: {resident:.0f}, after they have closed {server.resident_mb():.0f}")
 
 
-def stalled_consumers(server: Broker) -> None:
+def stalled_consumers(server: Broker, batch_bytes: int = 100_000) -> None:
     """500 consumers ask for 48 MB each and read nothing."""
     server.create("large", 48)
-    fill(server, "large", 48, records=480, size=100_000)
+    fill(server, "large", 48, records=48_000_000 // batch_bytes, size=batch_bytes)
     with beside_healthy_client(server):
         held = [connected(server.address) for _ in range(500)]
         for connection in held:
             ask(connection, FETCH, 4, scale.fetch("large", 48, wait_ms=0, min_bytes=1))
     tell_memory(server, held)
+
+
+def stalled_on_copies(server: Broker) -> None:
+    """The same with batches so small that answers are copied, as they are for TLS."""
+    stalled_consumers(server, batch_bytes=3000)
+
+
+def cold_reader(server: Broker) -> None:
+    """A consumer reads 900 MB that are not in the page cache."""
+    server.create("cold", 1)
+    fill(server, "cold", 1, records=1000, size=900_000)
+    for segment in server.data.rglob("cold-0/*.log"):
+        with segment.open("rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    consumer = Consumer({"bootstrap.servers": server.bootstrap, "group.id": "none", "enable.auto.commit": False})
+    with beside_healthy_client(server):
+        consumer.assign([TopicPartition("cold", 0, 0)])
+        began = time.monotonic()
+        read = sum(len(consumer.poll(PATIENCE).value()) for _ in range(1000))
+        print(f"  {read / 1e6 / (time.monotonic() - began):.0f} MB/s")
+    consumer.close()
 
 
 def half_sent_requests(server: Broker) -> None:
@@ -155,7 +176,7 @@ def timed(step: Callable[[], None]) -> float:
 
 ROWS = {
     row.__name__: row
-    for row in (stalled_consumers, half_sent_requests, descriptors, joining_members, lookups_by_time, hiccup)
+    for row in (stalled_consumers, stalled_on_copies, cold_reader, half_sent_requests, descriptors, joining_members, lookups_by_time, hiccup)
 }
 
 

@@ -1,6 +1,7 @@
 """What is done to one cluster in one round, the same on both sides."""
 
 import os
+import socket
 import subprocess
 import time
 from pathlib import Path
@@ -199,6 +200,12 @@ def brief(figures):
     return text
 
 
+def congestion_control() -> str:
+    """What connections on loopback get."""
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as connection:
+        return connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).rstrip(b"\0").decode()
+
+
 def machine():
     """What the figures were taken on."""
     cpu = next(
@@ -211,4 +218,5 @@ def machine():
         "cores": os.cpu_count(),
         "memory_gib": round(memory_kib / 1024 / 1024, 1),
         "kernel": os.uname().release,
+        "congestion_control": congestion_control(),
     }

@@ -119,7 +119,8 @@ def conditions(results, figures, loads, window):
         f" {results['versions']['kafka']} on {results['versions']['java']}, client librdkafka {results['versions']['librdkafka']}."
     )
     yield (
-        f"{machine['cpu']}, {machine['cores']} cores, {machine['memory_gib']} GiB, Linux {machine['kernel']}."
+        f"{machine['cpu']}, {machine['cores']} cores, {machine['memory_gib']} GiB, Linux {machine['kernel']},"
+        f" TCP with {machine['congestion_control']}."
         f" {results['rounds']} rounds, windows of {window:g} s."
     )
     noise = []

@@ -1,5 +1,6 @@
 """Named workloads, each with one figure of cost: the rows of `compare.sh --workloads`, `gate.sh` and `flamegraph.sh`."""
 
+import resource
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -31,6 +32,8 @@ class Workload:
     options: tuple[object, ...] = ()
 
 
+# A broker wants 2.3 file descriptors for each replica.
+MANY = 10_000 if resource.getrlimit(resource.RLIMIT_NOFILE)[1] >= 24_000 else 8_000
 ONE_BY_ONE = ("--rate", PACED_PER_SECOND, "--linger-ms", 0, "--property", "sticky.partitioning.linger.ms=0")
 WORKLOADS = {
     "produce": Workload(Kind.PRODUCE),
@@ -42,7 +45,7 @@ WORKLOADS = {
     "consume": Workload(Kind.CONSUME),
     "consume-12-partitions": Workload(Kind.CONSUME, partitions=12),
     # Last: its deletion keeps brokers busy for long.
-    "10000-partitions": Workload(Kind.PACED, partitions=10_000, flush="page cache", options=ONE_BY_ONE),
+    f"{MANY}-partitions": Workload(Kind.PACED, partitions=MANY, flush="page cache", options=ONE_BY_ONE),
 }
 # As many as a consumer reads over and over.
 CONSUMED_RECORDS = 524_288

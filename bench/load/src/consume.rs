@@ -35,6 +35,8 @@ pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
         .set("enable.partition.eof", "true")
         // A full queue otherwise makes librdkafka pause for a second, which says nothing about brokers.
         .set("fetch.queue.backoff.ms", "1")
+        // A fetch that has reached the end holds up the next round for as long as it waits.
+        .set("fetch.wait.max.ms", "10")
         .create()
         .context("cannot make a consumer")?;
     let starts = starts(&consumer, load)?;
