@@ -42,7 +42,8 @@ fn seeds_that_reassign_partitions_hold() {
 #[test]
 fn seeds_that_heal_by_themselves_hold() {
     let mut counts = Counts::default();
-    for seed in 125..150 {
+    // In 1210, the move of a replica ends just before the last look.
+    for seed in (125..150).chain([1210]) {
         let settings = Settings { seed, mutation: None };
         let report = run(settings);
         assert_eq!(report.violation, None, "again: {}", command(settings));

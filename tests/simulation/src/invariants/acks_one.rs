@@ -3,6 +3,7 @@
 
 use metadata::ClusterImage;
 
+use super::recovery::leaders_log;
 use crate::broker::Broker;
 use crate::checker::Checker;
 
@@ -10,7 +11,7 @@ use crate::checker::Checker;
 pub(crate) fn tails(brokers: &[Broker], truth: &ClusterImage, checker: &mut Checker) {
     let mut broken = None;
     for (&tp, history) in &checker.histories {
-        let log = brokers.iter().find_map(|broker| broker.disk.logs.get(&tp));
+        let log = leaders_log(brokers, truth, tp);
         let (Some(_), Some(log)) = (truth.partition(tp), log) else {
             continue;
         };

@@ -6,6 +6,7 @@ use protocol::TopicPartition;
 
 use crate::broker::Broker;
 use crate::checker::Checker;
+use crate::disk::Log;
 
 /// What is still missing, in a sentence; `None` where everything is whole.
 pub(crate) fn missing(brokers: &[Broker], truth: &ClusterImage) -> Option<String> {
@@ -41,6 +42,17 @@ pub(crate) fn missing(brokers: &[Broker], truth: &ClusterImage) -> Option<String
     None
 }
 
+/// In a cluster that is whole all replicas have the same; a former one may not have been removed yet, and have less.
+pub(super) fn leaders_log<'a>(
+    brokers: &'a [Broker],
+    truth: &ClusterImage,
+    tp: TopicPartition,
+) -> Option<&'a Log> {
+    let leader = truth.partition(tp)?.leader?;
+    let leader = brokers.iter().find(|broker| broker.id == leader.get())?;
+    leader.disk.logs.get(&tp)
+}
+
 /// Nothing that was acknowledged is missing from the healed cluster.
 pub(crate) fn lost(brokers: &[Broker], truth: &ClusterImage, checker: &mut Checker) {
     let mut lost = None;
@@ -48,7 +60,7 @@ pub(crate) fn lost(brokers: &[Broker], truth: &ClusterImage, checker: &mut Check
         if truth.partition(tp).is_none() {
             continue;
         }
-        let log = brokers.iter().find_map(|broker| broker.disk.logs.get(&tp));
+        let log = leaders_log(brokers, truth, tp);
         for (at, value) in &history.acknowledged {
             let found = log
                 .and_then(|log| log.records.get(at.0 as usize))
