@@ -1,12 +1,14 @@
 """Named workloads, each with one figure of cost: the rows of `compare.sh --workloads`, `gate.sh` and `flamegraph.sh`."""
 
 import resource
+import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from enum import Enum
 from typing import Any
 
+from .client import Failed
 from .measure import FLUSH, PACED_PER_SECOND, SATURATING_NICENESS, Turn, produced
 
 Figures = dict[str, Any]
@@ -49,6 +51,8 @@ WORKLOADS = {
 }
 # As many as a consumer reads over and over.
 CONSUMED_RECORDS = 524_288
+# For the logs of many partitions to be made.
+PATIENCE_SECONDS = 240
 
 
 class WorkloadsTurn(Turn):
@@ -70,9 +74,19 @@ class WorkloadsTurn(Turn):
         self.create(name, workload.partitions, FLUSH[workload.flush])
         if workload.kind is Kind.CONSUME:
             self.client.call("fill", *self.at(name), "--records", CONSUMED_RECORDS, "--keys", CONSUMED_RECORDS, timeout=120)
+        if workload.partitions == MANY:
+            self.await_service(name)
         self.settle()
         yield
         self.delete(name)
+
+    def await_service(self, topic: str) -> None:
+        """Kafka names the leaders of thousands of partitions long before they take records."""
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while time.monotonic() < deadline:
+            with suppress(Failed):
+                if self.produce(topic, 5, *ONE_BY_ONE)["records_per_second"] > 0.9 * PACED_PER_SECOND:
+                    return
 
     def measure(self, name: str) -> Figures:
         """What the load generator tells, and the cost."""
