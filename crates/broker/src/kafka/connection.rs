@@ -4,14 +4,14 @@
 //! exception that keeps its order: Produce requests that follow each other enqueue their appends one
 //! after the other and wait for their acknowledgements together.
 
-use std::{future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::VecDeque, future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::{
     StreamExt,
     future::{BoxFuture, OptionFuture},
-    stream::FuturesOrdered,
 };
 use kafka_protocol::{messages::ApiKey, protocol::StrBytes};
+use parking_lot::Mutex;
 use security::Principal;
 use storage::Transfer;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -25,6 +25,7 @@ use super::{
     frames::{Frame, Frames},
     handlers::api_versions,
     login::{Entrance, NotLoggedIn},
+    refused_batches::RefusedBatches,
     throttle::{self, Answered},
 };
 use crate::client_memory::Held;
@@ -144,7 +145,9 @@ async fn run(
         };
         Arc::make_mut(&mut client).identity = Identity::Client(principal);
     }
-    let mut in_flight: FuturesOrdered<InFlight> = FuturesOrdered::new();
+    let refused_batches = Arc::default();
+    // Only the oldest is waited for: the appends of the others go on by themselves, and their answers are made in order.
+    let mut in_flight: VecDeque<InFlight> = VecDeque::new();
     let mut bytes_in_flight = 0;
     let mut only_produce = true;
     // At most one request is being started, so that requests append in the order in which they came, and
@@ -182,7 +185,8 @@ async fn run(
                 (Classified::Request(checked), None) => {
                     only_produce = checked.api.key == ApiKey::Produce;
                     let memory = std::mem::take(&mut memory);
-                    starting = Some(start(&broker, &client, checked, memory, transfer)?);
+                    let refused = Arc::clone(&refused_batches);
+                    starting = Some(start(&broker, &client, checked, memory, transfer, refused)?);
                 }
                 (Classified::UnknownApiVersions { correlation_id }, _) => {
                     let answer = api_versions::unsupported(correlation_id).map_err(Refused::from)?;
@@ -190,9 +194,11 @@ async fn run(
                 }
             }
         }
+        let answered = in_flight.is_empty();
         tokio::select! {
             biased;
-            Some((bytes, served)) = in_flight.next(), if !in_flight.is_empty() => {
+            Some((bytes, served)) = OptionFuture::from(in_flight.front_mut()) => {
+                in_flight.pop_front();
                 bytes_in_flight -= bytes;
                 let Served { answer, wait } = served?;
                 if !wait.is_zero() {
@@ -214,7 +220,7 @@ async fn run(
                 bytes_in_flight += bytes;
                 in_flight.push_back(pending);
             }
-            () = stop.cancelled(), if held.is_none() && starting.is_none() && in_flight.is_empty() => {
+            () = stop.cancelled(), if held.is_none() && starting.is_none() && answered => {
                 return Ok(());
             }
             () = sleep_until(muted_until.unwrap_or(deadline)), if muted_until.is_some() => {
@@ -225,7 +231,7 @@ async fn run(
                 if held.is_none() && starting.is_none() && muted_until.is_none() =>
             {
                 let frame = match frame {
-                    Err(_) if in_flight.is_empty() => return Err(Ended::Idle),
+                    Err(_) if answered => return Err(Ended::Idle),
                     // A long poll is not idleness.
                     Err(_) => {
                         deadline = Instant::now() + idle;
@@ -275,6 +281,7 @@ fn start(
     checked: Checked,
     memory: Held,
     transfer: Transfer,
+    refused_batches: Arc<Mutex<RefusedBatches>>,
 ) -> Result<Start, Refused> {
     let Checked {
         api,
@@ -292,6 +299,7 @@ fn start(
         service: Service::new(Arc::clone(broker), caller.clone()),
         key: api.key,
         transfer,
+        refused_batches,
         version,
         correlation_id,
     };
@@ -372,6 +380,7 @@ async fn answer(
     client: &Arc<ClientConnection>,
     checked: Checked,
 ) -> Result<Option<Answer>, Refused> {
-    let (_, pending) = start(broker, client, checked, Held::default(), Transfer::Copy)?.await?;
+    let (memory, refused) = (Held::default(), Arc::default());
+    let (_, pending) = start(broker, client, checked, memory, Transfer::Copy, refused)?.await?;
     Ok(pending.await.1?.answer)
 }

@@ -19,6 +19,7 @@ mod group_call;
 mod handlers;
 mod known_codes;
 mod login;
+mod refused_batches;
 mod request;
 mod throttle;
 mod topic_ref;

@@ -1,12 +1,16 @@
 //! One request on its way to a handler, and the answer on its way back.
 
+use std::sync::Arc;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::{
     messages::ApiKey,
     protocol::{Encodable, HeaderVersion},
 };
+use parking_lot::Mutex;
 use storage::{FileRange, Transfer};
 
+use super::refused_batches::RefusedBatches;
 use crate::service::Service;
 
 /// What a handler knows besides the decoded request.
@@ -22,6 +26,8 @@ pub(crate) struct Request {
     pub(crate) correlation_id: i32,
     /// How its connection sends records.
     pub(crate) transfer: Transfer,
+    /// What its connection's producer was told to send again.
+    pub(crate) refused_batches: Arc<Mutex<RefusedBatches>>,
 }
 
 /// A whole answer as it goes to the socket, length prefix included. Record batches are chunks of

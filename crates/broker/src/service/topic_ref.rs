@@ -6,7 +6,7 @@ use metadata::{ClusterImage, Topic};
 use protocol::{ErrorCode, TopicId, TopicName};
 
 /// How the client named the topic.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum TopicRef {
     /// By name, which may not be a valid one.
     Name(String),

@@ -119,6 +119,36 @@ fn idempotent(version: i16, node: &DevNode, client: &mut Client) {
     }
 }
 
+/// The second batch is on its way when the first is refused. Taken, it would shut the first one out for ever.
+#[test]
+fn a_batch_does_not_overtake_a_refused_one() {
+    const VERSION: i16 = 10;
+    let node = DevNode::shared();
+    let mut client = node.client();
+    let init = InitProducerIdRequest::default().with_transactional_id(None);
+    let producer_id = client.call(4, &init).producer_id.0;
+    let named = Topic {
+        name: "made-between-two-batches".to_owned(),
+        id: Uuid::nil(),
+    };
+    let mut send = |base_sequence| {
+        let header = BatchBuilder {
+            producer_id,
+            producer_epoch: 0,
+            base_sequence,
+            ..BatchBuilder::default()
+        };
+        let request = produce_request(VERSION, &named, -1, batch_with(&header, &[b"once"]));
+        let answer = only_partition(client.call(VERSION, &request));
+        (answer.error_code, answer.base_offset)
+    };
+    let refused = (ErrorCode::UnknownTopicOrPartition.code(), -1);
+    assert_eq!(send(0), refused);
+    topic(&node, &named.name);
+    assert_eq!(send(1), refused);
+    assert_eq!([send(0), send(1)], [(0, 0), (0, 1)]);
+}
+
 /// A produce request of a version that the codec crate no longer knows.
 fn old_produce(version: i16) -> Bytes {
     let mut body = BytesMut::new();

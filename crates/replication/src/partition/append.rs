@@ -46,9 +46,15 @@ pub struct ProduceAppend {
 pub struct AppendTicket {
     appended: oneshot::Receiver<Result<AppendResult, AppendRefused>>,
     done: oneshot::Receiver<Result<AppendResult, AppendRefused>>,
+    not_queued: Option<AppendRefused>,
 }
 
 impl AppendTicket {
+    /// Why the append was not even queued. Who waits is told the same.
+    pub fn not_queued(&self) -> Option<AppendRefused> {
+        self.not_queued
+    }
+
     /// Waits until the records are in the leader's log, which says nothing about their durability.
     /// Resolves once; for `acks=0`, and whoever needs the offsets early.
     pub async fn appended(&mut self) -> Result<AppendResult, AppendRefused> {
@@ -114,11 +120,10 @@ impl Partition {
             appended: appended_reply,
             done: done_reply,
         };
-        let ticket = AppendTicket { appended, done };
         // Refused early where it is sure; the strand looks again.
         let admitted = admit(&self.core.lock().state, request.acks, request.leader_epoch);
-        match admitted {
-            Err(why) => stub.refuse(why),
+        let refused = match admitted {
+            Err(why) => Some((stub, why)),
             Ok(_) => {
                 let (partition, slot) = (self.this(), Arc::new(parking_lot::Mutex::new(Some(stub))));
                 let filled = Arc::clone(&slot);
@@ -131,14 +136,19 @@ impl Partition {
                     partition.carry_out(after);
                     flush.then(|| -> Epilogue { Box::new(move |blocking| partition.flush(blocking)) })
                 });
-                if queued.is_err()
-                    && let Some(stub) = slot.lock().take()
-                {
-                    stub.refuse(AppendRefused::Busy);
-                }
+                let stub = queued.err().and_then(|_| slot.lock().take());
+                stub.map(|stub| (stub, AppendRefused::Busy))
             }
+        };
+        let not_queued = refused.map(|(stub, why)| {
+            stub.refuse(why);
+            why
+        });
+        AppendTicket {
+            appended,
+            done,
+            not_queued,
         }
-        ticket
     }
 
     /// On the strand.

@@ -8,9 +8,11 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::{
     messages::{
         ApiKey, BrokerId as WireBrokerId, ProduceRequest, ProduceResponse, TopicName as WireTopicName,
+        produce_request::{PartitionProduceData, TopicProduceData},
         produce_response::{
             BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
             TopicProduceResponse,
@@ -30,6 +32,7 @@ use crate::{
         cluster_view,
         dispatch::{Pending, Refused, decode},
         known_codes,
+        refused_batches::Sequences,
         topic_ref::{self, TopicRef},
     },
     partitions::append::Refusal,
@@ -53,13 +56,20 @@ pub(crate) const API: Api = Api {
 /// The first version whose batches add their partitions to the transaction.
 const ADDS_PARTITIONS: i16 = 12;
 
-/// One partition between the two phases.
+const BEHIND_A_REFUSAL: &str =
+    "the producer's batch before this one was refused, and has to be sent again first";
+
+/// One partition's batch, from its arrival to its answer.
 struct Entry {
     index: i32,
+    /// Where its producer is idempotent.
+    sequences: Option<Sequences>,
     state: State,
 }
 
 enum State {
+    /// Nobody has judged it yet.
+    Arrived(Option<Bytes>),
     Appending(AppendTicket),
     Done(Outcome),
 }
@@ -91,18 +101,71 @@ struct Topic {
     entries: Vec<Entry>,
 }
 
-impl From<Result<AppendTicket, Refusal>> for State {
-    fn from(appended: Result<AppendTicket, Refusal>) -> Self {
-        match appended {
-            Ok(ticket) => Self::Appending(ticket),
-            Err(refusal) => Self::Done(Outcome {
-                error: refusal.error,
-                result: None,
-                message: Some(refusal.message),
-                record_errors: refusal.faults,
-                leader_hint: None,
-            }),
+impl Entry {
+    fn new(request: &Request, topic: &TopicRef, data: PartitionProduceData) -> Self {
+        let records = data.records.as_deref();
+        let sequences = records.and_then(|batch| Sequences::of(topic, PartitionIndex(data.index), batch));
+        let refused =
+            sequences.and_then(|batch| request.refused_batches.lock().arrive(batch, Instant::now()));
+        Self {
+            index: data.index,
+            sequences,
+            state: match refused {
+                Some(error) => State::Done(Outcome::failed(error, BEHIND_A_REFUSAL.to_owned())),
+                None => State::Arrived(data.records),
+            },
         }
+    }
+
+    /// Its records, unless it has been judged.
+    fn produced<'a>(&mut self, topic: &'a TopicRef) -> Option<Produced<'a>> {
+        let State::Arrived(records) = &mut self.state else {
+            return None;
+        };
+        Some(Produced {
+            topic,
+            partition: PartitionIndex(self.index),
+            records: records.take(),
+        })
+    }
+
+    fn judged(&mut self, request: &Request, judged: Result<AppendTicket, Refusal>) {
+        let queued = judged.and_then(|ticket| ticket.not_queued().map_or(Ok(ticket), |why| Err(why.into())));
+        self.state = match queued {
+            Ok(ticket) => State::Appending(ticket),
+            Err(refusal) => State::Done(refuse(request, self.sequences, refusal)),
+        };
+    }
+
+    /// Waits as long as `acks` asks for.
+    async fn outcome(self, request: &Request, acks: Option<Acks>, deadline: Instant) -> Outcome {
+        let result = match self.state {
+            State::Arrived(_) => unreachable!("every batch is judged in the first phase"),
+            State::Done(outcome) => return outcome,
+            State::Appending(mut ticket) if acks == Some(Acks::None) => ticket.appended().await,
+            State::Appending(ticket) => ticket.committed(deadline).await,
+        };
+        match result {
+            Ok(result) => Outcome {
+                result: Some(result),
+                ..Outcome::failed(ErrorCode::None, None)
+            },
+            Err(refused) => refuse(request, self.sequences, refused.into()),
+        }
+    }
+}
+
+fn refuse(request: &Request, batch: Option<Sequences>, refusal: Refusal) -> Outcome {
+    let error = batch.map_or(refusal.error, |batch| {
+        let mut refused = request.refused_batches.lock();
+        refused.refuse(batch, refusal.error, Instant::now())
+    });
+    if error != refusal.error {
+        return Outcome::failed(error, BEHIND_A_REFUSAL.to_owned());
+    }
+    Outcome {
+        record_errors: refusal.faults,
+        ..Outcome::failed(error, refusal.message)
     }
 }
 
@@ -114,7 +177,6 @@ async fn begin(
 ) -> impl Future<Output = Result<Option<Answer>, Refused>> + Send {
     let timeout = Duration::from_millis(message.timeout_ms.max(0) as u64);
     let deadline = Instant::now() + timeout;
-    let unacknowledged = message.acks == 0;
     let acks = match message.acks {
         0 => Some(Acks::None),
         1 => Some(Acks::Leader),
@@ -126,7 +188,8 @@ async fn begin(
         // KIP-110: before version 7, clients could not know of Zstandard.
         zstd: request.version >= 7,
     });
-    let topics = match (options, &message.transactional_id) {
+    let mut topics = arrive(&request, message.topic_data);
+    match (options, &message.transactional_id) {
         (Some(options), Some(id)) => {
             let transaction = ProducerTransaction {
                 transactional_id: id.as_str().into(),
@@ -136,151 +199,97 @@ async fn begin(
                     TransactionVersion::V1
                 },
             };
-            append_in_transaction(&request, message, transaction, options).await
+            append_in_transaction(&request, &mut topics, transaction, options).await;
         }
-        (Some(options), None) => append(&request, message, options).await,
-        (None, _) => refuse_acks(&request, message),
-    };
-    finish(request, topics, unacknowledged, deadline)
+        (Some(options), None) => append(&request, &mut topics, options).await,
+        (None, _) => refuse_acks(&mut topics, message.acks),
+    }
+    finish(request, topics, acks, deadline)
 }
 
-async fn append(request: &Request, message: ProduceRequest, options: ProduceOptions) -> Vec<Topic> {
-    let mut topics = Vec::with_capacity(message.topic_data.len());
-    let mut turns = Turns::default();
-    for topic in message.topic_data {
+fn arrive(request: &Request, topics: Vec<TopicProduceData>) -> Vec<Topic> {
+    let topics = topics.into_iter().map(|topic| {
         let reference = topic_ref::by_version(request.version >= 13, &topic.name, topic.topic_id);
-        let mut entries = Vec::with_capacity(topic.partition_data.len());
-        for data in topic.partition_data {
-            let produced = Produced {
-                topic: &reference,
-                partition: PartitionIndex(data.index),
-                records: data.records,
-            };
-            entries.push(Entry {
-                index: data.index,
-                state: request
-                    .service
-                    .produce(produced, options, &mut turns)
-                    .await
-                    .into(),
-            });
-        }
-        topics.push(Topic {
+        let partitions = topic.partition_data.into_iter();
+        Topic {
             name: topic.name,
+            entries: partitions
+                .map(|data| Entry::new(request, &reference, data))
+                .collect(),
             reference,
-            entries,
-        });
+        }
+    });
+    topics.collect()
+}
+
+async fn append(request: &Request, topics: &mut [Topic], options: ProduceOptions) {
+    let mut turns = Turns::default();
+    for topic in topics {
+        for entry in &mut topic.entries {
+            if let Some(produced) = entry.produced(&topic.reference) {
+                let judged = request.service.produce(produced, options, &mut turns).await;
+                entry.judged(request, judged);
+            }
+        }
     }
-    topics
 }
 
 async fn append_in_transaction(
     request: &Request,
-    message: ProduceRequest,
+    topics: &mut [Topic],
     transaction: ProducerTransaction,
     options: ProduceOptions,
-) -> Vec<Topic> {
-    let by_id = request.version >= 13;
-    let references: Vec<TopicRef> = message
-        .topic_data
-        .iter()
-        .map(|topic| topic_ref::by_version(by_id, &topic.name, topic.topic_id))
-        .collect();
-    let produced = message
-        .topic_data
-        .iter()
-        .zip(&references)
-        .flat_map(|(data, topic)| {
-            data.partition_data.iter().map(move |data| Produced {
-                topic,
-                partition: PartitionIndex(data.index),
-                records: data.records.clone(),
-            })
-        });
-    let produced = produced.collect();
-    let appended = request
-        .service
+) {
+    let (mut entries, mut produced) = (Vec::new(), Vec::new());
+    for topic in topics {
+        for entry in &mut topic.entries {
+            if let Some(records) = entry.produced(&topic.reference) {
+                produced.push(records);
+                entries.push(entry);
+            }
+        }
+    }
+    let service = &request.service;
+    let judged = service
         .produce_in_transaction(transaction, produced, options)
         .await;
-    let mut appended = appended.into_iter();
-    let topics = message.topic_data.into_iter().zip(references);
-    topics
-        .map(|(topic, reference)| {
-            // In this order: `zip` takes from the first before it looks at the second, and loses nothing.
-            let entries = topic.partition_data.iter().zip(&mut appended);
-            Topic {
-                name: topic.name,
-                reference,
-                entries: entries
-                    .map(|(data, appended)| Entry {
-                        index: data.index,
-                        state: appended.into(),
-                    })
-                    .collect(),
-            }
-        })
-        .collect()
+    for (entry, judged) in entries.into_iter().zip(judged) {
+        entry.judged(request, judged);
+    }
 }
 
 /// Neither all, nor none, nor the leader is to acknowledge.
-fn refuse_acks(request: &Request, message: ProduceRequest) -> Vec<Topic> {
-    let acks = message.acks;
-    let refused = || {
+fn refuse_acks(topics: &mut [Topic], acks: i16) {
+    for entry in topics.iter_mut().flat_map(|topic| &mut topic.entries) {
         let why = format!("acks={acks}: only -1 (all), 0 and 1 are possible");
-        State::Done(Outcome::failed(ErrorCode::InvalidRequiredAcks, why))
-    };
-    let topics = message.topic_data.into_iter();
-    topics
-        .map(|topic| Topic {
-            reference: topic_ref::by_version(request.version >= 13, &topic.name, topic.topic_id),
-            name: topic.name,
-            entries: topic
-                .partition_data
-                .iter()
-                .map(|data| Entry {
-                    index: data.index,
-                    state: refused(),
-                })
-                .collect(),
-        })
-        .collect()
+        entry.state = State::Done(Outcome::failed(ErrorCode::InvalidRequiredAcks, why));
+    }
 }
 
 async fn finish(
     request: Request,
     topics: Vec<Topic>,
-    unacknowledged: bool,
+    acks: Option<Acks>,
     deadline: Instant,
 ) -> Result<Option<Answer>, Refused> {
+    let unacknowledged = acks == Some(Acks::None);
     let mut leaders = Vec::new();
     let mut responses = Vec::with_capacity(topics.len());
     for topic in topics {
         let mut partitions = Vec::with_capacity(topic.entries.len());
         for entry in topic.entries {
-            let outcome = match entry.state {
-                State::Done(outcome) => outcome,
-                State::Appending(mut ticket) if unacknowledged => match ticket.appended().await {
-                    Ok(_) => continue,
-                    Err(refused) => Outcome::failed(refused.code(), None),
-                },
-                State::Appending(ticket) => match ticket.committed(deadline).await {
-                    Ok(result) => Outcome {
-                        error: ErrorCode::None,
-                        result: Some(result),
-                        message: None,
-                        record_errors: Vec::new(),
-                        leader_hint: None,
-                    },
-                    Err(refused) => Outcome::failed(refused.code(), refused.to_string()),
-                },
-            };
+            let index = entry.index;
+            let outcome = entry.outcome(&request, acks, deadline).await;
+            if unacknowledged && outcome.error.is_none() {
+                continue;
+            }
             API.count_error(outcome.error);
             if unacknowledged {
                 return Err(Refused::Unacknowledged(outcome.error));
             }
-            let outcome = with_hint(&request, &topic.reference, entry.index, outcome);
+            let outcome = with_hint(&request, &topic.reference, index, outcome);
             leaders.extend(outcome.leader_hint.map(|(leader, _)| leader));
-            partitions.push(partition_response(&request, entry.index, outcome));
+            partitions.push(partition_response(&request, index, outcome));
         }
         responses.push(
             TopicProduceResponse::default()

@@ -1,0 +1,207 @@
+use std::collections::VecDeque;
+
+use proptest::prelude::*;
+use protocol::batch::BatchBuilder;
+
+use super::*;
+
+const NOT_LEADER: ErrorCode = ErrorCode::NotLeaderOrFollower;
+const GAP: ErrorCode = ErrorCode::OutOfOrderSequenceNumber;
+
+fn sequences(partition: i32, header: &BatchBuilder) -> Option<Sequences> {
+    let batch = header.build_records(&[(None, None)]);
+    Sequences::of(
+        &TopicRef::Name("orders".into()),
+        PartitionIndex(partition),
+        &batch,
+    )
+}
+
+fn header(base_sequence: i32) -> BatchBuilder {
+    BatchBuilder {
+        producer_id: 7,
+        producer_epoch: 0,
+        base_sequence,
+        ..BatchBuilder::default()
+    }
+}
+
+/// Of one record.
+fn batch(sequence: i32) -> Sequences {
+    sequences(0, &header(sequence)).unwrap()
+}
+
+#[test]
+fn a_refusal_is_passed_on_until_the_producer_begins_again() {
+    let (mut refused, now) = (RefusedBatches::default(), Instant::now());
+    refused.refuse(batch(i32::MAX - 1), NOT_LEADER, now);
+    assert_eq!(refused.arrive(batch(i32::MAX), now), Some(NOT_LEADER));
+    assert_eq!(refused.arrive(batch(0), now), Some(NOT_LEADER));
+    for sequence in [i32::MAX - 1, i32::MAX, 0, 1] {
+        assert_eq!(refused.arrive(batch(sequence), now), None);
+    }
+}
+
+#[test]
+fn a_producer_that_went_on_at_another_broker_is_refused_once_at_most() {
+    let (mut refused, now) = (RefusedBatches::default(), Instant::now());
+    refused.refuse(batch(3), NOT_LEADER, now);
+    assert_eq!(refused.arrive(batch(4), now), Some(NOT_LEADER));
+    assert_eq!(refused.arrive(batch(4), now), None);
+
+    refused.refuse(batch(5), NOT_LEADER, now);
+    assert_eq!(refused.arrive(batch(6), now + KEPT_FOR * 2), None);
+    assert_eq!(refused.errors.capacity(), 0);
+}
+
+#[test]
+fn other_partitions_producers_and_epochs_are_not_held_up() {
+    let (mut refused, now) = (RefusedBatches::default(), Instant::now());
+    refused.refuse(batch(3), NOT_LEADER, now);
+    let of = |producer_id, producer_epoch| BatchBuilder {
+        producer_id,
+        producer_epoch,
+        ..header(4)
+    };
+    for (partition, header) in [(1, of(7, 0)), (0, of(8, 0)), (0, of(7, 1))] {
+        assert_eq!(refused.arrive(sequences(partition, &header).unwrap(), now), None);
+    }
+    assert!(sequences(0, &of(-1, -1)).is_none());
+}
+
+#[test]
+fn a_gap_that_no_retry_closes_is_a_gap() {
+    for error in [ErrorCode::MessageTooLarge, ErrorCode::CorruptMessage, GAP] {
+        let (mut refused, now) = (RefusedBatches::default(), Instant::now());
+        assert_eq!(refused.refuse(batch(3), error, now), error);
+        assert_eq!(refused.arrive(batch(4), now), None);
+        assert_eq!(refused.refuse(batch(4), GAP, now), GAP);
+    }
+}
+
+#[test]
+fn memory_is_bounded() {
+    let (mut refused, now) = (RefusedBatches::default(), Instant::now());
+    for sequence in 0..3 * MOST as i32 {
+        refused.refuse(batch(sequence), NOT_LEADER, now);
+        assert!(refused.errors.len() <= MOST);
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Send,
+    Arrive,
+    Append,
+    Answer,
+    Receive,
+    ChangeRole,
+}
+
+type Outcome = Result<(), ErrorCode>;
+
+/// A producer that behaves as librdkafka does, one connection, and a log whose leader resigns and resumes.
+#[derive(Default)]
+struct Model {
+    acknowledged: i32,
+    to_send: i32,
+    in_flight: usize,
+    /// After an error the producer sends nothing until all is answered.
+    draining: bool,
+    requests: VecDeque<i32>,
+    /// Without an outcome while they wait for the disk.
+    begun: VecDeque<(i32, Option<Outcome>)>,
+    /// Those whose outcome was known when they arrived.
+    refused_early: Vec<i32>,
+    answers: VecDeque<(i32, Outcome)>,
+    refused: RefusedBatches,
+    resigned: bool,
+    log_end: i32,
+}
+
+impl Model {
+    fn take(&mut self, step: Step, now: Instant) -> Option<()> {
+        match step {
+            Step::Send if self.in_flight < 5 && !self.draining => {
+                self.requests.push_back(self.to_send);
+                self.to_send += 1;
+                self.in_flight += 1;
+            }
+            Step::Send => {}
+            Step::Arrive => {
+                let sequence = self.requests.pop_front()?;
+                let error = self.refused.arrive(batch(sequence), now).or_else(|| {
+                    self.resigned
+                        .then(|| self.refused.refuse(batch(sequence), NOT_LEADER, now))
+                });
+                self.refused_early.extend(error.map(|_| sequence));
+                self.begun.push_back((sequence, error.map(Err)));
+            }
+            Step::Append => {
+                let (sequence, outcome) = self.begun.iter_mut().find(|(_, outcome)| outcome.is_none())?;
+                *outcome = Some(match *sequence {
+                    _ if self.resigned => Err(NOT_LEADER),
+                    sequence if sequence > self.log_end => Err(GAP),
+                    sequence => {
+                        self.log_end = self.log_end.max(sequence + 1);
+                        Ok(())
+                    }
+                });
+            }
+            Step::Answer => {
+                let (sequence, outcome) = *self.begun.front()?;
+                let mut outcome = outcome?;
+                self.begun.pop_front();
+                if !self.refused_early.contains(&sequence) {
+                    // A leader that resigns acknowledges nothing, appended or not.
+                    outcome = outcome.and(if self.resigned { Err(NOT_LEADER) } else { Ok(()) });
+                    outcome = outcome.map_err(|error| self.refused.refuse(batch(sequence), error, now));
+                }
+                self.refused_early.retain(|&early| early != sequence);
+                self.answers.push_back((sequence, outcome));
+            }
+            Step::Receive => {
+                let (sequence, outcome) = self.answers.pop_front()?;
+                assert_ne!(outcome, Err(GAP), "sequence {sequence}");
+                self.in_flight -= 1;
+                match outcome {
+                    Ok(()) => self.acknowledged = sequence + 1,
+                    Err(_) => self.draining = true,
+                }
+                if self.in_flight == 0 {
+                    (self.draining, self.to_send) = (false, self.acknowledged);
+                }
+            }
+            Step::ChangeRole => self.resigned = !self.resigned,
+        }
+        Some(())
+    }
+}
+
+const WORK: [Step; 5] = [
+    Step::Send,
+    Step::Arrive,
+    Step::Append,
+    Step::Answer,
+    Step::Receive,
+];
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![8 => prop::sample::select(&WORK[..]), 2 => Just(Step::Send), 1 => Just(Step::ChangeRole)]
+}
+
+proptest! {
+    #[test]
+    fn a_producer_that_loses_nothing_hears_of_no_gap_and_gets_on(steps in prop::collection::vec(step(), 0..400)) {
+        let (mut model, now) = (Model::default(), Instant::now());
+        for step in steps {
+            model.take(step, now);
+        }
+        model.resigned = false;
+        let before = model.acknowledged;
+        for step in WORK.into_iter().cycle().take(30 * WORK.len()) {
+            model.take(step, now);
+        }
+        prop_assert!(model.acknowledged >= before + 10);
+    }
+}
