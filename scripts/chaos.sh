@@ -52,9 +52,8 @@ case "$deck" in
 esac
 require cargo cc make
 
-# As the tests are built, which have most of it already.
-build=(cargo build --quiet --locked --workspace --bin ottla --bin chaos)
-[ "$profile" = release ] && build+=(--release)
+build=(cargo build --quiet --locked --bin ottla --bin chaos)
+if [ "$profile" = release ]; then build+=(--workspace --release); else build+=("${as_tested[@]}"); fi
 "${build[@]}" >&2
 target="${CARGO_TARGET_DIR:-$root/target}/$profile"
 export OTTLA_BIN="${OTTLA_BIN:-$target/ottla}"

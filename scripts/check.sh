@@ -7,6 +7,7 @@
 # --all tests every crate. With names, only those crates are looked at: for a change that stays inside them.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+. scripts/requirements.sh
 
 if [ $# -gt 0 ] && [ "$1" != --all ]; then
   named=()
@@ -23,7 +24,7 @@ fi
 
 cargo fmt --all --check
 cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
-RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --quiet
+RUSTDOCFLAGS="-D warnings" cargo doc "${as_tested[@]}" --no-deps --locked --quiet
 
 changed=$( (git diff --name-only HEAD; git diff --name-only 'HEAD~1' 2>/dev/null; git ls-files --others --exclude-standard) |
   sed -n 's#^crates/\([^/]*\)/.*#\1#p; s#^proto/.*#protocol#p' | sort -u)

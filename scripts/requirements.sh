@@ -98,6 +98,11 @@ require_prometheus() {
   fi
 }
 
+# For cargo, in development builds: with the features that the tests have. Tokio's alone would else have all that uses it
+# built a second time.
+# shellcheck disable=SC2034
+as_tested=(--workspace --features tokio/test-util)
+
 # require PROGRAM…
 require() {
   local program missing=() packages=()

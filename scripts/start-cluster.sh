@@ -62,8 +62,8 @@ else
   if [ "$profile" = release ]; then
     build+=(--release --package ottla)
   else
-    # The one that the tests have made already.
-    build+=(--workspace --bin ottla)
+    . "$root/scripts/requirements.sh"
+    build+=("${as_tested[@]}" --bin ottla)
   fi
   echo "building ottla ($profile)…" >&2
   "${build[@]}" >&2

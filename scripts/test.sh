@@ -37,7 +37,7 @@ cargo fmt --all --check
 step lints
 cargo clippy --workspace --all-targets --locked -- -D warnings
 step documentation
-RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --quiet
+RUSTDOCFLAGS="-D warnings" cargo doc "${as_tested[@]}" --no-deps --locked --quiet
 step "the console's pages: types, lints, tests, and that dist/ is what they make"
 (cd crates/broker/console && again npm ci --silent && npm run --silent check)
 step "alert rules"

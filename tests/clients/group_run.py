@@ -12,11 +12,13 @@ from confluent_kafka.admin import AdminClient
 from cluster import PATIENCE, QUIET, NeverHappened, add_partitions, configure_group, create_topic, delete_topic, wait_until
 from guarantees import History
 from members import CONSUMER, Member
+from own_cluster import FULL
 
 # The shortest session that a broker grants; one that ends by itself only where a member is lost; and one that never does.
 SHORTEST_SESSION_MS, SESSION_MS, _LONG_SESSION_MS = 6_000, 10_000, 45_000
-# A record is produced this often, in seconds, and the committed offsets are asked for that often.
-_PRODUCE_EVERY = 0.02
+# A record is produced this often, in seconds, and the committed offsets are asked for that often. Each record is a request,
+# and flows do not wait: all that run side by side must stay well below what unoptimised brokers take.
+_PRODUCE_EVERY = 0.02 if FULL else 0.1
 _OBSERVE_EVERY = 0.3
 
 

@@ -21,6 +21,10 @@ GROUP_TIMES = (
     "group.consumer.heartbeat.interval.ms=300",
     "group.consumer.min.session.timeout.ms=6000",
 )
+# The full form is for a machine that has nothing else to do.
+FULL = bool(os.environ.get("CLIENTS_FULL"))
+# No client sees how many there are, and three unoptimised ones keep a fifth of a core busy with their heartbeats.
+CONTROLLERS = 3 if FULL else 1
 _PATIENCE = 120.0
 _COUNTER = re.compile(r'^ottla_requests_total\{request="(\w+)"\} (\d+)$', re.MULTILINE)
 
@@ -31,7 +35,7 @@ class OwnCluster:
     `OTTLA_BIN` names the binary.
     """
 
-    def __init__(self, brokers=3, controllers=3, disks=1, settings=(), secure=False, secrets=()):
+    def __init__(self, brokers=3, controllers=CONTROLLERS, disks=1, settings=(), secure=False, secrets=()):
         """`settings` are `key=value`, for every node. A secure cluster has TLS and asks for certificates.
 
         With `secrets` the nodes log everything, and `close` fails where a log has one of them.

@@ -6,7 +6,7 @@
 #   tests/clients/run.sh --script FILE [arguments…]     another Python file of this folder instead
 #
 # --full: every scenario of groups with every client, and 1,000 groups at once (tests/clients/group_scenarios.py), where
-# the quick form takes some of them; and quotas, and whatever is compared with a real Kafka.
+# the quick form takes some of them; three controllers, not one; and quotas, and whatever is compared with a real Kafka.
 #
 # Keeps the clients in target/test-clients; the cluster takes free ports and a temporary folder, and is
 # stopped at the end. OTTLA_BOOTSTRAP names a running cluster to use instead, whose nodes have the settings
@@ -41,7 +41,7 @@ fi
 (cd tests/clients/go && again go build -trimpath -o "$FRANZ_GO" .)
 
 if [ -z "${OTTLA_BIN:-}" ]; then
-  cargo build --quiet --workspace --bin ottla --locked
+  cargo build --quiet "${as_tested[@]}" --bin ottla --locked
   OTTLA_BIN="$target/debug/ottla"
 fi
 export OTTLA_BIN
@@ -64,8 +64,9 @@ if [ -z "${OTTLA_BOOTSTRAP:-}" ] && [ "${1:-}" != --script ]; then
   }
   trap finish EXIT
   mapfile -t options < <(PYTHONPATH=tests/clients "$clients/bin/python" -c '
-from own_cluster import GROUP_TIMES, free_base_port
-print("--base-port", free_base_port(), *(word for setting in GROUP_TIMES for word in ("--set", setting)), sep="\n")')
+from own_cluster import CONTROLLERS, GROUP_TIMES, free_base_port
+settings = (word for setting in GROUP_TIMES for word in ("--set", setting))
+print("--controllers", CONTROLLERS, "--base-port", free_base_port(), *settings, sep="\n")')
   OTTLA_BOOTSTRAP=$(scripts/start-cluster.sh --data "$work/data" "${options[@]}" |
     sed -n 's/^bootstrap: //p')
 fi

@@ -18,8 +18,8 @@ from group_administration import administered
 from group_crowd import Crowd
 from group_run import ClusterUnderTest, Run
 from group_scenarios import every_row, quick_rows, quick_rows_with_kills
+from own_cluster import FULL
 
-FULL = bool(os.environ.get("CLIENTS_FULL"))
 SEED = int(os.environ.get("CLIENTS_SEED") or random.randrange(1_000_000))
 ONLY = re.compile(os.environ.get("CLIENTS_ONLY") or "")
 _LOGS = os.environ.get("CLIENTS_LOGS")
@@ -39,7 +39,7 @@ class LifeTest(unittest.TestCase):
         """Carries out all of them, and fails with what was wrong in any. `make` makes a run of a row.
 
         The quick form gives a group that stood still, without a broken promise, two more chances: a machine that has much
-        else to do takes the quorum from the controllers and the sessions from the members.
+        else to do takes their sessions from brokers and members.
         """
         rows = [row for row in rows if ONLY.search(str(row))]
         if not rows:

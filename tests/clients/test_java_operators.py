@@ -13,7 +13,7 @@ from own_cluster import OwnCluster
 class JavaOperatorsTest(WaitingTest):
     @classmethod
     def setUpClass(cls) -> None:
-        cls.cluster = OwnCluster(disks=2)
+        cls.cluster = OwnCluster(controllers=3, disks=2)
         cls.addClassCleanup(cls.cluster.close)
         cls.cluster.start()
 

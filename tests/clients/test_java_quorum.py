@@ -15,7 +15,7 @@ from own_cluster import OwnCluster, free_base_port
 
 class JavaQuorumTest(WaitingTest):
     def setUp(self) -> None:
-        self.cluster = OwnCluster(brokers=1)
+        self.cluster = OwnCluster(brokers=1, controllers=3)
         self.addCleanup(self.cluster.close)
         self.cluster.start()
         folder = tempfile.TemporaryDirectory()

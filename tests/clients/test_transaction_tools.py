@@ -15,6 +15,8 @@ from transaction_stage import PLACE, Stage
 
 # As the coordinators' records have them.
 _ONGOING, _COMPLETE_COMMIT, _COMPLETE_ABORT = 1, 4, 5
+# What is left open must stay so, however long the tools take to start.
+_LONGEST_TIMEOUT_MS = 900_000
 
 
 class TransactionToolsTest(WaitingTest):
@@ -25,7 +27,8 @@ class TransactionToolsTest(WaitingTest):
         cls.stage = cls.enterClassContext(Stage(on_kafka=PLACE == "kafka"))
 
     def producer(self, name: str) -> Producer:
-        producer = Producer({"bootstrap.servers": self.stage.bootstrap, "transactional.id": name, "log_level": QUIET})
+        client = {"bootstrap.servers": self.stage.bootstrap, "log_level": QUIET}
+        producer = Producer(client | {"transactional.id": name, "transaction.timeout.ms": _LONGEST_TIMEOUT_MS})
         producer.init_transactions(PATIENCE)
         return producer
 

@@ -24,7 +24,7 @@ if [ "${1:-}" = --full ]; then
 fi
 if [ -z "${OTTLA_BIN:-}" ]; then
   require cargo cc
-  cargo build --quiet --workspace --bin ottla --locked
+  cargo build --quiet "${as_tested[@]}" --bin ottla --locked
   OTTLA_BIN="${CARGO_TARGET_DIR:-$root/target}/debug/ottla"
 fi
 export OTTLA_BIN

@@ -22,7 +22,7 @@ venv=$target/test-deploy
 again "$venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$root/tests/deploy/requirements.txt"
 if [ -z "${OTTLA_BIN:-}" ]; then
   require cargo cc make
-  cargo build --quiet --workspace --bin ottla --locked --manifest-path "$root/Cargo.toml"
+  cargo build --quiet "${as_tested[@]}" --bin ottla --locked --manifest-path "$root/Cargo.toml"
   OTTLA_BIN=$target/debug/ottla
 fi
 export OTTLA_BIN PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1

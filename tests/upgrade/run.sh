@@ -21,7 +21,7 @@ while [ $# -gt 0 ]; do
 done
 require cargo cc make kcat
 if [ -z "${OTTLA_BIN:-}" ]; then
-  cargo build --quiet --workspace --bin ottla --locked >&2
+  cargo build --quiet "${as_tested[@]}" --bin ottla --locked >&2
   OTTLA_BIN="${CARGO_TARGET_DIR:-$root/target}/debug/ottla"
 fi
 new=$OTTLA_BIN
