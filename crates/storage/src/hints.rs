@@ -109,6 +109,7 @@ fn key(partition: TopicPartition) -> [u8; 20] {
 #[cfg(test)]
 mod tests {
     use protocol::{PartitionIndex, TopicId};
+    use rustix::fs::{FlockOperation, flock};
 
     use super::*;
 
@@ -117,6 +118,13 @@ mod tests {
             "AAAAAAAAAAAAAAAAAAAAAQ".parse::<TopicId>().expect("valid"),
             PartitionIndex(index),
         )
+    }
+
+    /// sled's threads let go of its lock some time after the drop; a restart would have ended them.
+    fn close(store: HintStore, path: &Path) {
+        drop(store);
+        let file = fs::File::open(path.join("db")).expect("sled's file");
+        flock(&file, FlockOperation::LockExclusive).expect("lock");
     }
 
     #[test]
@@ -130,7 +138,7 @@ mod tests {
         store.set([(partition(0), Offset(8))]).expect("set");
         store.remove(partition(1)).expect("remove");
         store.flush().expect("flush");
-        drop(store);
+        close(store, &path);
         let store = HintStore::open(&path).expect("open again");
         assert_eq!(store.get(partition(0)).expect("get"), Some(Offset(8)));
         assert_eq!(store.get(partition(1)).expect("get"), None);
@@ -143,7 +151,7 @@ mod tests {
         let store = HintStore::open(&path).expect("open");
         store.set([(partition(0), Offset(7))]).expect("set");
         store.flush().expect("flush");
-        drop(store);
+        close(store, &path);
         for file in fs::read_dir(&path).expect("list") {
             let file = file.expect("list").path();
             if file.is_file() {
@@ -163,7 +171,7 @@ mod tests {
         store.set([(partition(0), Offset(7))]).expect("set");
         store.db.insert(FORMAT_KEY, "hints-9").expect("another format");
         store.flush().expect("flush");
-        drop(store);
+        close(store, &path);
         let store = HintStore::open(&path).expect("begun anew");
         assert_eq!(store.get(partition(0)).expect("get"), None);
     }
