@@ -194,7 +194,8 @@ impl Filter<'_> {
         }
         // A record without a key is from before the topic was compacted, and goes.
         let Some(key) = record.key else { return false };
-        let is_newest = self.map.get(key.of(bytes)).is_none_or(|newest| offset >= newest);
+        let is_newest = self.survivors.contains(offset)
+            || self.map.get(key.of(bytes)).is_none_or(|newest| offset >= newest);
         let expired = record.value.is_none()
             && header
                 .delete_horizon()

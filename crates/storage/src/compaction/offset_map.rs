@@ -3,7 +3,10 @@
 //! The hash is keyed anew for each map, by two independent SipHashes: a client that does not know
 //! the keys cannot make two of its records collide, and by chance it does not happen.
 
-use std::hash::{BuildHasher, Hasher, RandomState};
+use std::{
+    hash::{BuildHasher, Hasher, RandomState},
+    hint::black_box,
+};
 
 use protocol::Offset;
 
@@ -11,6 +14,8 @@ use protocol::Offset;
 const SLOT: usize = size_of::<Slot>();
 /// A map smaller than this is not worth a bound.
 const SLOTS_MIN: usize = 16;
+/// Keys whose slots are fetched from memory together. One after the other, that wait is a fifth of a cleaning.
+const GROUP: usize = 32;
 
 /// Two halves of a hash, and the offset plus one: all zeroes is an empty slot, which the system hands
 /// out without writing it.
@@ -22,13 +27,21 @@ pub(crate) struct OffsetMap {
     slots: Vec<Slot>,
     keys: [RandomState; 2],
     len: usize,
-    /// Keys that fit by the load factor.
-    capacity: usize,
     /// Every record below this offset has been looked at.
     end: Offset,
 }
 
-impl OffsetMap {
+/// A map that is being filled.
+#[derive(Debug)]
+pub(crate) struct OffsetMapBuilder {
+    map: OffsetMap,
+    /// Keys that fit by the load factor.
+    capacity: usize,
+    /// Not in the map yet, oldest first. There is room for all of them.
+    pending: Vec<([u64; 2], Offset)>,
+}
+
+impl OffsetMapBuilder {
     /// A map of at most `bytes`, filled up to `load_factor` (0 to 1), for about `expected` keys, that
     /// knows records from `start` on.
     pub(crate) fn new(bytes: u64, load_factor: f64, expected: u64, start: Offset) -> Self {
@@ -43,19 +56,58 @@ impl OffsetMap {
         let wanted = (expected as f64 / load_factor).ceil() + 1.0;
         let slots = most.min(wanted as usize).max(SLOTS_MIN);
         Self {
-            slots: vec![[0; 3]; slots],
-            keys: [RandomState::new(), RandomState::new()],
-            len: 0,
+            map: OffsetMap {
+                slots: vec![[0; 3]; slots],
+                keys: [RandomState::new(), RandomState::new()],
+                len: 0,
+                end: start,
+            },
             capacity: ((slots as f64 * load_factor) as usize).clamp(1, slots - 1),
-            end: start,
+            pending: Vec::with_capacity(GROUP),
         }
     }
 
     /// Whether another key might not fit.
     pub(crate) fn is_full(&self) -> bool {
-        self.len >= self.capacity
+        self.map.len >= self.capacity
     }
 
+    /// Everything below `end` has been looked at.
+    pub(crate) fn covers_up_to(&mut self, end: Offset) {
+        self.map.end = self.map.end.max(end);
+    }
+
+    /// Notes the newest offset of a key. The caller sees to it that the map is not full.
+    pub(crate) fn put(&mut self, key: &[u8], offset: Offset) {
+        self.pending.push((self.map.hash(key), offset));
+        if self.pending.len() == GROUP || self.map.len + self.pending.len() >= self.capacity {
+            self.insert_pending();
+        }
+    }
+
+    pub(crate) fn finish(mut self) -> OffsetMap {
+        self.insert_pending();
+        self.map
+    }
+
+    fn insert_pending(&mut self) {
+        let map = &mut self.map;
+        // No load depends on another, so the processor waits for all of them at once.
+        for &(hash, _) in &self.pending {
+            black_box(map.slots[map.home(hash)]);
+        }
+        for (hash, offset) in self.pending.drain(..) {
+            let at = map.find(hash);
+            if map.slots[at][2] == 0 {
+                debug_assert!(map.len < map.slots.len() - 1, "probing must end");
+                map.len += 1;
+            }
+            map.slots[at] = [hash[0], hash[1], offset.0 as u64 + 1];
+        }
+    }
+}
+
+impl OffsetMap {
     /// How many keys there are.
     pub(crate) fn len(&self) -> usize {
         self.len
@@ -64,22 +116,6 @@ impl OffsetMap {
     /// Every record from the start up to here is in the map.
     pub(crate) fn end(&self) -> Offset {
         self.end
-    }
-
-    /// Everything below `end` has been looked at.
-    pub(crate) fn covers_up_to(&mut self, end: Offset) {
-        self.end = self.end.max(end);
-    }
-
-    /// Notes the newest offset of a key. The caller sees to it that the map is not full.
-    pub(crate) fn put(&mut self, key: &[u8], offset: Offset) {
-        let hash = self.hash(key);
-        let at = self.find(hash);
-        if self.slots[at][2] == 0 {
-            debug_assert!(self.len < self.slots.len() - 1, "probing must end");
-            self.len += 1;
-        }
-        self.slots[at] = [hash[0], hash[1], offset.0 as u64 + 1];
     }
 
     /// The newest offset of a key.
@@ -102,9 +138,14 @@ impl OffsetMap {
         })
     }
 
+    /// Where the search for a hash begins.
+    fn home(&self, hash: [u64; 2]) -> usize {
+        (hash[0] % self.slots.len() as u64) as usize
+    }
+
     /// The slot of this hash, or the empty one where it would go.
     fn find(&self, hash: [u64; 2]) -> usize {
-        let mut at = (hash[0] % self.slots.len() as u64) as usize;
+        let mut at = self.home(hash);
         while self.slots[at][2] != 0 && self.slots[at][..2] != hash {
             at = (at + 1) % self.slots.len();
         }
@@ -122,30 +163,34 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_and_the_bound_is_told() {
-        let mut map = OffsetMap::new(24 * 100, 0.9, u64::MAX, Offset(5));
-        assert_eq!(map.slots.len(), 100);
+        let mut map = OffsetMapBuilder::new(24 * 100, 0.9, u64::MAX, Offset(5));
         let mut put = 0;
         while !map.is_full() {
             map.put(&u64::to_be_bytes(put), Offset(put as i64));
             put += 1;
         }
-        assert_eq!((put, map.len()), (90, 90));
+        let map = map.finish();
+        assert_eq!((put, map.len(), map.slots.len()), (90, 90, 100));
         assert_eq!(map.get(b"absent"), None);
         assert_eq!(map.end(), Offset(5));
         // What is expected to be small takes little, whatever is allowed.
-        assert_eq!(OffsetMap::new(1 << 40, 0.9, 9, Offset(0)).slots.len(), 16);
-        assert!(!OffsetMap::new(0, 7.0, 1000, Offset(0)).is_full());
+        assert_eq!(
+            OffsetMapBuilder::new(1 << 40, 0.9, 9, Offset(0)).map.slots.len(),
+            16
+        );
+        assert!(!OffsetMapBuilder::new(0, 7.0, 1000, Offset(0)).is_full());
     }
 
     proptest! {
         #[test]
         fn it_is_a_map(puts in proptest::collection::vec((0..40_u8, 0..1000_i64), 0..200)) {
-            let mut map = OffsetMap::new(24 * 50, 0.9, 1000, Offset(0));
+            let mut map = OffsetMapBuilder::new(24 * 50, 0.9, 1000, Offset(0));
             let mut model = HashMap::new();
             for (key, offset) in puts {
                 map.put(&[key], Offset(offset));
                 model.insert(key, offset);
             }
+            let map = map.finish();
             prop_assert_eq!(map.len(), model.len());
             for key in 0..=255_u8 {
                 prop_assert_eq!(map.get(&[key]).map(Offset::get), model.get(&key).copied());

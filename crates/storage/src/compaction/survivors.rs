@@ -39,6 +39,11 @@ impl Survivors {
         ends.is_some_and(|(first, last)| !self.buckets[first..=last].contains(&true))
     }
 
+    /// Whether it is certain that this offset is one of them.
+    pub(crate) fn contains(&self, offset: Offset) -> bool {
+        self.offsets_per_bucket == 1 && self.bucket(offset).is_some_and(|bucket| self.buckets[bucket])
+    }
+
     fn bucket(&self, offset: Offset) -> Option<usize> {
         let distance = offset.distance_from(self.known.start)?;
         (offset < self.known.end).then(|| (distance / self.offsets_per_bucket) as usize)
@@ -55,6 +60,11 @@ mod tests {
         let none_in = |(start, end)| survivors.none_in(Offset(start)..Offset(end));
         assert_eq!([(10, 15), (16, 20)].map(none_in), [true; 2]);
         assert_eq!([(9, 12), (14, 16), (15, 16), (18, 21)].map(none_in), [false; 4]);
+        assert!(
+            (0..30)
+                .filter(|&offset| survivors.contains(Offset(offset)))
+                .eq([15])
+        );
     }
 
     #[test]
@@ -67,5 +77,6 @@ mod tests {
                 .all(|&offset| !survivors.none_in(offset..offset.next()))
         );
         assert!(survivors.none_in(Offset(1 << 50)..Offset(1 << 51)));
+        assert!(!survivors.contains(Offset(1)), "it only shares a bucket");
     }
 }

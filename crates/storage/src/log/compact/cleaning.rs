@@ -17,7 +17,7 @@ use crate::{
     compaction::{
         Dirtiness,
         filter::{Fate, Filter, FilterError, Standing, marker_of, walk},
-        offset_map::OffsetMap,
+        offset_map::{OffsetMap, OffsetMapBuilder},
         plan::{self, SegmentFacts},
         survivors::Survivors,
         transactions::Transactions,
@@ -211,7 +211,7 @@ impl Cleaning<'_> {
         let (from, to) = (dirtiness.first_dirty, dirtiness.first_uncleanable);
         let expected = to.distance_from(from).unwrap_or(0);
         let resources = self.resources;
-        let mut map = OffsetMap::new(resources.map_bytes, resources.load_factor, expected, from);
+        let mut map = OffsetMapBuilder::new(resources.map_bytes, resources.load_factor, expected, from);
         // One whose marker was met by an earlier cleaning would never be over.
         let unsettled: Vec<_> = aborted
             .iter()
@@ -271,6 +271,7 @@ impl Cleaning<'_> {
         if !full {
             map.covers_up_to(to);
         }
+        let map = map.finish();
         self.done.bytes_read += read;
         self.done.keys = map.len() as u64;
         let survivors = Survivors::new(keyed_from..map.end(), map.offsets());
