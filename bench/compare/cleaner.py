@@ -58,9 +58,9 @@ class Log:
 def measure(turn, row, lengths):
     """Cleans a log on three brokers at once, while a producer goes on at its pace."""
     flush = row["flush"]
-    # Until its policy changes, nothing is cleaned.
-    dirty = {"segment_bytes": SEGMENT_BYTES, "min_cleanable_dirty_ratio": 0.01}
-    topic = turn.create(f"compacted-{FLUSH[flush]}", 1, FLUSH["page cache"], cleanup_policy="delete", **dirty)
+    # Compacted from the start, or followers would not keep it in the page cache. Until the lag is lifted, nothing is cleaned.
+    dirty = {"cleanup_policy": "compact", "segment_bytes": SEGMENT_BYTES, "min_cleanable_dirty_ratio": 0.01}
+    topic = turn.create(f"compacted-{FLUSH[flush]}", 1, FLUSH["page cache"], min_compaction_lag_ms=86_400_000, **dirty)
     paced = turn.create(f"beside-{FLUSH[flush]}", 1, FLUSH[flush])
     turn.client.call(
         "fill", *turn.at(topic), "--records", lengths.records, "--keys", lengths.keys, "--record-bytes", RECORD_BYTES,
@@ -78,7 +78,7 @@ def measure(turn, row, lengths):
         # Its warm-up.
         time.sleep(2.5)
         running.tell()
-        compact = turn.configs(FLUSH["page cache"], cleanup_policy="compact", **dirty)
+        compact = turn.configs(FLUSH["page cache"], min_compaction_lag_ms=0, **dirty)
         asked = turn.client.call("alter-topic", *turn.at(topic), *compact, timeout=30)["asked_at"]
         seconds = [at - asked for at in cleaned(turn, logs, before)]
         beside = produced(running.finish(60))
