@@ -12,15 +12,27 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 image=${1:-localhost/ottla}
 require readelf
 
+# works OPTION: whether a static program links with this option of the linker, and runs.
+works() (
+  folder=$(mktemp -d)
+  trap 'rm -rf "$folder"' EXIT
+  rustc -C target-feature=+crt-static -C "link-arg=$1" -o "$folder/empty" - <<<'fn main() {}' && "$folder/empty"
+) 2>/dev/null
+
 if [ -n "${DEPLOY_BINARY:-}" ]; then
   binary=$DEPLOY_BINARY
 else
   require cargo cc make
-  # With --target, the flag stays away from build scripts and procedural macros, which it breaks.
   triple="$(uname -m)-unknown-linux-gnu"
+  # Identical functions once (lld, gold), and compact relocations (glibc 2.36): a tenth of the binary.
+  smaller=()
+  for option in -Wl,--icf=all -Wl,-z,pack-relative-relocs; do
+    if works "$option"; then smaller+=(-C "link-arg=$option"); fi
+  done
+  # With --target, the flag stays away from build scripts and procedural macros, which it breaks.
   RUSTFLAGS="-C target-feature=+crt-static" OPENSSL_STATIC=1 \
-    cargo build --quiet --locked --release --package ottla --target "$triple" \
-    --manifest-path "$root/Cargo.toml" >&2
+    cargo rustc --quiet --locked --release --package ottla --bin ottla --target "$triple" \
+    --manifest-path "$root/Cargo.toml" -- "${smaller[@]}" >&2
   binary="${CARGO_TARGET_DIR:-$root/target}/$triple/release/ottla"
 fi
 # "static-pie linked" or "statically linked", from the program headers: no interpreter is asked for.
