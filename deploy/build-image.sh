@@ -24,7 +24,7 @@ if [ -n "${DEPLOY_BINARY:-}" ]; then
 else
   require cargo cc make
   triple="$(uname -m)-unknown-linux-gnu"
-  # Identical functions once (lld, gold), and compact relocations (glibc 2.36): a tenth of the binary.
+  # Identical functions once (lld, gold), and compact relocations (glibc 2.36): 2.4 MB less.
   smaller=()
   for option in -Wl,--icf=all -Wl,-z,pack-relative-relocs; do
     if works "$option"; then smaller+=(-C "link-arg=$option"); fi

@@ -6,16 +6,22 @@ Suites wait for most of their time.
 import os
 import queue
 import re
+import signal
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+from own_cluster import FULL
 
 HERE = Path(__file__).resolve().parent
 # What a suite uses that starts clusters of its own.
 OWN = re.compile(r"\b(OwnCluster|Stage)\b")
 # Each has ports of its own.
 SIDES = (0, 1)
+# Seconds after which a suite hangs: some calls of librdkafka wait for ever. It is aborted, and prints where its threads are.
+DEADLINE = 6 * 3600 if FULL else 1200
 
 
 def suites() -> list[list[str]]:
@@ -34,7 +40,7 @@ def run(modules: list[str], sides: "queue.SimpleQueue[int]") -> bool:
     name = modules[0] if len(modules) == 1 else "shared"
     side = sides.get()
     process = subprocess.Popen(
-        [sys.executable, "-m", "unittest", "--verbose", *modules],
+        [sys.executable, "-X", "faulthandler", "-m", "unittest", "--verbose", *modules],
         cwd=HERE,
         env=os.environ | {"CLIENTS_SIDE": str(side)},
         stdout=subprocess.PIPE,
@@ -42,10 +48,14 @@ def run(modules: list[str], sides: "queue.SimpleQueue[int]") -> bool:
         text=True,
         errors="replace",
     )
+    deadline = threading.Timer(DEADLINE, process.send_signal, [signal.SIGABRT])
+    deadline.daemon = True
+    deadline.start()
     with process:
         assert process.stdout is not None
         for line in process.stdout:
             print(f"{name.removeprefix('test_')} | {line}", end="", flush=True)
+    deadline.cancel()
     sides.put(side)
     return process.returncode == 0
 
