@@ -15,9 +15,7 @@ if [ $# -gt 0 ] && [ "$1" != --all ]; then
   cargo fmt --check "${named[@]}"
   cargo clippy "${named[@]}" --all-targets --no-deps --locked --quiet -- -D warnings
   RUSTDOCFLAGS="-D warnings" cargo doc "${named[@]}" --no-deps --locked --quiet
-  # Cargo refuses --lib where no crate has a library: ottla alone has none.
-  [ "$*" = ottla ] && targets=(--bins) || targets=(--lib --bins)
-  cargo test --locked --quiet "${named[@]}" "${targets[@]}"
+  cargo test --locked --quiet "${named[@]}" --lib --bins
   echo "check: ok ($*)"
   exit
 fi
