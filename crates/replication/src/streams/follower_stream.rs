@@ -5,9 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
 use protocol::grpc::v1::{FollowerMessage, LeaderMessage, ReplicationHello};
 use protocol::{BrokerEpoch, LeaderEpoch, StreamGeneration, TopicPartition};
 use tokio::sync::mpsc;
@@ -23,6 +21,7 @@ use super::moved::Moved;
 use super::ports::{FollowerPartitions, LocalBroker, Subscription};
 use super::stream_state::{FollowerStream, Lane, StreamMessage, Work};
 use super::timer::Timer;
+use super::under_way::UnderWay;
 use super::wire::{News, partition_to_wire};
 use crate::Now;
 
@@ -122,7 +121,7 @@ pub(super) struct LaneTask {
     began: Instant,
     moved: Arc<Moved>,
     assigned: HashMap<TopicPartition, (Serial, Option<Subscription>)>,
-    under_way: FuturesUnordered<BoxFuture<'static, Done>>,
+    under_way: UnderWay<Done>,
     failures: u32,
     /// The connection takes no message at the moment.
     full: bool,
@@ -142,7 +141,7 @@ impl LaneTask {
             began,
             moved: Arc::default(),
             assigned: HashMap::new(),
-            under_way: FuturesUnordered::new(),
+            under_way: UnderWay::new(),
             failures: 0,
             full: false,
         }
@@ -166,7 +165,7 @@ impl LaneTask {
                     Some(command) => Event::Command(command),
                     None => return,
                 },
-                Some(done) = self.under_way.next() => Event::Done(done),
+                done = self.under_way.next() => Event::Done(done),
                 () = self.moved.wait() => Event::Moved,
                 event = next_event(&mut self.stream, self.full) => event,
                 () = timer.no_later_than(deadline) => Event::Timer,

@@ -4,9 +4,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
 use metadata::ClusterImage;
 use protocol::grpc::v1::replication_server::Replication;
 use protocol::grpc::v1::{FollowerMessage, LeaderMessage};
@@ -22,6 +19,7 @@ use super::outbox::Outbox;
 use super::ports::{LeaderPartitions, LocalBroker, Subscription};
 use super::stream_state::{LeaderStream, LeaderView, Order, ReadOrder};
 use super::timer::Timer;
+use super::under_way::UnderWay;
 use super::wire::{Fetch, News, WireError, partition_from_wire};
 use super::{HEARTBEAT, SILENCE};
 use crate::exchange::{FetchVerdict, FollowerCondition, FollowerFetch, Leading, ReplicaRead};
@@ -140,7 +138,7 @@ impl Replication for LeaderService {
             state: LeaderStream::new(),
             moved: Arc::default(),
             subscriptions: HashMap::new(),
-            reads: FuturesUnordered::new(),
+            reads: UnderWay::new(),
             outbox: Outbox::default(),
             heard: Instant::now(),
             sent: Instant::now(),
@@ -211,7 +209,7 @@ struct StreamTask {
     state: LeaderStream,
     moved: Arc<Moved>,
     subscriptions: HashMap<TopicPartition, Subscription>,
-    reads: FuturesUnordered<BoxFuture<'static, ReadOutcome>>,
+    reads: UnderWay<ReadOutcome>,
     outbox: Outbox,
     heard: Instant,
     sent: Instant,
@@ -240,7 +238,7 @@ impl StreamTask {
                     Some(message) => self.hear(message)?,
                     None => return Ok(()),
                 },
-                Some((order, outcome)) = self.reads.next() => self.take_read(&order, outcome),
+                (order, outcome) = self.reads.next() => self.take_read(&order, outcome),
                 () = self.moved.wait() => {
                     for partition in self.moved.take() {
                         self.state.on_progress(partition);

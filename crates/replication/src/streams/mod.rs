@@ -22,6 +22,7 @@ pub mod stream_state;
 #[cfg(test)]
 mod tests;
 mod timer;
+mod under_way;
 pub mod wire;
 
 pub use fetcher::FetcherManager;

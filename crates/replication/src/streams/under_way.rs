@@ -1,0 +1,70 @@
+//! The futures that a stream's task waits for side by side.
+
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+
+/// [`FuturesUnordered`] yields to the runtime whenever it has polled all of its members, and for a task that yields tokio wakes
+/// a second worker: with one append at a time, for each append. So one member is always there, and is never polled again.
+pub(super) struct UnderWay<T>(FuturesUnordered<BoxFuture<'static, T>>);
+
+impl<T: Send + 'static> UnderWay<T> {
+    pub(super) fn new() -> Self {
+        let set = Self(FuturesUnordered::new());
+        set.push(Box::pin(std::future::pending()));
+        set
+    }
+
+    pub(super) fn push(&self, future: BoxFuture<'static, T>) {
+        self.0.push(future);
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len() - 1
+    }
+
+    /// What the next one to end has brought. Cancel-safe.
+    pub(super) async fn next(&mut self) -> T {
+        self.0.next().await.expect("one member never ends")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::task::{Context, Poll, Wake, Waker};
+
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[derive(Default)]
+    struct Wakes(AtomicUsize);
+
+    impl Wake for Wakes {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn a_task_that_waits_is_not_woken_before_the_end() {
+        let wakes = Arc::new(Wakes::default());
+        let waker = Waker::from(Arc::clone(&wakes));
+        let poll = |set: &mut UnderWay<_>| pin!(set.next()).poll(&mut Context::from_waker(&waker));
+        let mut set = UnderWay::new();
+        assert_eq!((poll(&mut set), set.len()), (Poll::Pending, 0));
+
+        let (done, result) = oneshot::channel();
+        set.push(Box::pin(result));
+        wakes.0.store(0, Ordering::Relaxed);
+        assert_eq!((poll(&mut set), set.len()), (Poll::Pending, 1));
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 0);
+
+        done.send(7).expect("it is waited for");
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
+        assert_eq!((poll(&mut set), set.len()), (Poll::Ready(Ok(7)), 0));
+    }
+}
