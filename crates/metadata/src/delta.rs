@@ -1,20 +1,22 @@
 //! What differs between two cluster images: the work list of a broker's reconciler.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use imbl::ordmap::DiffItem;
-use protocol::{BrokerId, TopicId, TopicPartition};
+use imbl::ordmap::{DiffItem, OrdMap};
+use protocol::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 
 use crate::{ClusterImage, ConfigResource, Lineage, PartitionRegistration, Topic};
+
+type Partitions = OrdMap<PartitionIndex, Arc<PartitionRegistration>>;
 
 /// The difference from one image to a later one.
 #[derive(Clone, Debug, Default)]
 pub struct ImageDelta {
     /// Topics that the older image has and the newer has not.
     pub removed_topics: BTreeSet<TopicId>,
-    /// Partitions that are new or whose record differs, as they now are.
-    pub changed_partitions: BTreeMap<TopicPartition, Arc<PartitionRegistration>>,
+    /// Of each topic that is new or differs: the partitions that it had, and what it is now.
+    changed_topics: Vec<(Partitions, Arc<Topic>)>,
     /// Brokers that are new, gone or differ.
     pub changed_brokers: BTreeSet<BrokerId>,
     /// Resources whose configuration differs.
@@ -33,11 +35,14 @@ impl ImageDelta {
         if !older.topics.ptr_eq(&newer.topics) {
             for item in older.topics.diff(&newer.topics) {
                 match item {
-                    DiffItem::Add(_, topic) => delta.topic_changed(None, topic),
+                    DiffItem::Add(_, topic) if topic.partitions.is_empty() => {}
+                    DiffItem::Add(_, topic) => delta.changed_topics.push((OrdMap::new(), Arc::clone(topic))),
                     DiffItem::Update {
                         old: (_, old),
                         new: (_, new),
-                    } => delta.topic_changed(Some(old), new),
+                    } => delta
+                        .changed_topics
+                        .push((old.partitions.clone(), Arc::clone(new))),
                     DiffItem::Remove(&id, _) => {
                         delta.removed_topics.insert(id);
                     }
@@ -64,36 +69,32 @@ impl ImageDelta {
     /// Whether nothing differs.
     pub fn is_empty(&self) -> bool {
         self.removed_topics.is_empty()
-            && self.changed_partitions.is_empty()
+            && self.changed_topics.is_empty()
             && self.changed_brokers.is_empty()
             && self.changed_configs.is_empty()
             && self.new_lineage.is_none()
     }
 
-    fn topic_changed(&mut self, old: Option<&Arc<Topic>>, new: &Arc<Topic>) {
-        let mut changed = |index, partition: &Arc<PartitionRegistration>| {
-            self.changed_partitions
-                .insert(TopicPartition::new(new.id, index), Arc::clone(partition));
-        };
-        let Some(old) = old else {
-            for (&index, partition) in &new.partitions {
-                changed(index, partition);
-            }
-            return;
-        };
-        for item in old.partitions.diff(&new.partitions) {
-            match item {
+    /// Topics that have [`ImageDelta::changed_partitions`].
+    pub fn changed_topics(&self) -> impl Iterator<Item = TopicId> {
+        self.changed_topics.iter().map(|(_, newer)| newer.id)
+    }
+
+    /// Partitions that are new or whose record differs, as they now are, in order. They are found as they are asked for: several
+    /// parts of a broker follow each image, and most need not know which of 100,000 partitions have a new leader.
+    pub fn changed_partitions(&self) -> impl Iterator<Item = (TopicPartition, &Arc<PartitionRegistration>)> {
+        self.changed_topics.iter().flat_map(|(older, newer)| {
+            let changed = older.diff(&newer.partitions);
+            changed.filter_map(|item| match item {
                 DiffItem::Add(&index, partition)
                 | DiffItem::Update {
                     new: (&index, partition),
                     ..
-                } => {
-                    changed(index, partition);
-                }
+                } => Some((TopicPartition::new(newer.id, index), partition)),
                 // Partitions only go with their topic.
-                DiffItem::Remove(..) => {}
-            }
-        }
+                DiffItem::Remove(..) => None,
+            })
+        })
     }
 }
 

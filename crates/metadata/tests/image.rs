@@ -396,13 +396,19 @@ fn assert_consistent(image: &ClusterImage) {
 /// The delta of `older` and `newer` by looking at everything.
 fn assert_delta(older: &ClusterImage, newer: &ClusterImage) {
     let delta = ImageDelta::between(older, newer);
+    let mut changed = Vec::new();
     for (id, topic) in &newer.topics {
         for (&index, partition) in &topic.partitions {
             let tp = TopicPartition::new(*id, index);
-            let changed = older.partition(tp) != Some(partition);
-            assert_eq!(delta.changed_partitions.get(&tp), changed.then_some(partition));
+            if older.partition(tp) != Some(partition) {
+                changed.push((tp, partition));
+            }
         }
     }
+    assert_eq!(delta.changed_partitions().collect::<Vec<_>>(), changed);
+    let mut topics: Vec<_> = changed.iter().map(|(tp, _)| tp.topic_id).collect();
+    topics.dedup();
+    assert_eq!(delta.changed_topics().collect::<Vec<_>>(), topics);
     let gone = older
         .topics
         .keys()

@@ -220,7 +220,7 @@ fn may_destroy(broker: BrokerId, older: &ClusterImage, newer: &ClusterImage) -> 
     };
     !delta.removed_topics.is_empty()
         || !delta.changed_configs.is_empty()
-        || delta.changed_partitions.iter().any(|(&tp, partition)| {
+        || delta.changed_partitions().any(|(tp, partition)| {
             let leads = partition.leader == Some(broker);
             let same_leader = older
                 .partition(tp)

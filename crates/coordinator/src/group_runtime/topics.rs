@@ -51,10 +51,8 @@ fn changed_topics(older: &ClusterImage, newer: &ClusterImage, delta: &ImageDelta
         .filter_map(|id| newer.partitions_by_broker.get(id))
         .flatten();
     delta
-        .changed_partitions
-        .keys()
-        .chain(moved)
-        .map(|tp| tp.topic_id)
+        .changed_topics()
+        .chain(moved.map(|tp| tp.topic_id))
         .collect()
 }
 

@@ -7,7 +7,7 @@
 
 mod recovered;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -111,8 +111,30 @@ impl ReplicaManager {
             self.put_strays_aside(&newer).await;
         }
         self.remove_aside_of_moved(&newer).await;
-        self.for_each(wanted, |tp| self.bring_in_line(tp, &newer, my_epoch, lease))
-            .await;
+        self.bring_all_in_line(&wanted, &newer, my_epoch, lease).await;
+    }
+
+    /// [`ReplicaManager::bring_in_line`] for each, with each topic's settings looked up once.
+    async fn bring_all_in_line(
+        &self,
+        partitions: &[TopicPartition],
+        image: &ClusterImage,
+        my_epoch: BrokerEpoch,
+        lease: Lease,
+    ) {
+        let mut configs = HashMap::new();
+        let mut wanted = Vec::with_capacity(partitions.len());
+        for &tp in partitions {
+            if let Some((topic, _)) = self.wanted(image, tp) {
+                let resolve = || log_config(&TopicSettings::resolve(image, &topic.name, &self.node_defaults));
+                configs.entry(tp.topic_id).or_insert_with(resolve);
+                wanted.push(tp);
+            }
+        }
+        self.for_each(wanted, |tp| {
+            self.bring_in_line(tp, image, &configs[&tp.topic_id], my_epoch, lease)
+        })
+        .await;
     }
 
     async fn for_each<F: Future<Output = ()>>(
@@ -165,10 +187,9 @@ impl ReplicaManager {
             .collect();
         affected.extend(
             delta
-                .changed_partitions
-                .iter()
-                .filter(|(tp, record)| record.replicas.contains(&me) || hosted.contains_key(*tp))
-                .map(|(&tp, _)| tp),
+                .changed_partitions()
+                .filter(|(tp, record)| record.replicas.contains(&me) || hosted.contains_key(tp))
+                .map(|(tp, _)| tp),
         );
         affected
     }
@@ -227,14 +248,13 @@ impl ReplicaManager {
         &self,
         tp: TopicPartition,
         image: &ClusterImage,
+        log_config: &LogConfig,
         my_epoch: BrokerEpoch,
         lease: Lease,
     ) {
         let Some((topic, record)) = self.wanted(image, tp) else {
             return;
         };
-        let settings = TopicSettings::resolve(image, &topic.name, &self.node_defaults);
-        let log_config = log_config(&settings);
         let assigned = record
             .directory_of(self.shared.broker)
             .unwrap_or(DirectoryId::ZERO);
@@ -286,7 +306,7 @@ impl ReplicaManager {
             my_epoch,
             lease,
             min_isr: min_insync_replicas(image, &topic.name, record),
-            log_config,
+            log_config: log_config.clone(),
         };
         self.resume_move(&partition);
         tokio::select! {

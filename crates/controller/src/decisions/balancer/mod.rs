@@ -151,8 +151,8 @@ impl Balancer {
         foreign.retain(|tp| !self.begun.contains_key(tp));
         if let Some(seen) = &self.seen {
             // What needs no copy is over at once.
-            let changed = ImageDelta::between(seen, image).changed_partitions;
-            foreign.extend(changed.into_iter().filter_map(|(tp, partition)| {
+            let delta = ImageDelta::between(seen, image);
+            foreign.extend(delta.changed_partitions().filter_map(|(tp, partition)| {
                 let (before, target) = (seen.partition(tp)?.target(), partition.target());
                 let is_ours = self.begun.get(&tp).is_some_and(|moved| moved.to == target);
                 (before != target && !is_ours).then_some(tp)

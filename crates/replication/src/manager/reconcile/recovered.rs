@@ -1,7 +1,5 @@
 //! Replicas whose logs did not open, and can be used now: they get their places back without a restart.
 
-use std::sync::Arc;
-
 use protocol::TopicPartition;
 
 use super::super::{Hosted, ReplicaManager};
@@ -23,11 +21,7 @@ impl ReplicaManager {
             recovered.into_iter().filter(is_offline).collect()
         };
         let image = self.shared.image.load_full();
-        self.for_each(offline.clone(), |tp| {
-            let image = Arc::clone(&image);
-            async move { self.bring_in_line(tp, &image, my_epoch, lease).await }
-        })
-        .await;
+        self.bring_all_in_line(&offline, &image, my_epoch, lease).await;
         let back = {
             let hosted = self.partitions.read();
             let is_back = |tp: &&TopicPartition| matches!(hosted.get(tp), Some(Hosted::Online(_)));
