@@ -1,6 +1,7 @@
 //! Opening and closing a log.
 
 use std::{
+    fs::DirEntry,
     path::Path,
     sync::{
         Arc, OnceLock,
@@ -62,14 +63,15 @@ impl Log {
         options: OpenOptions,
     ) -> Result<(Self, RecoveryReport), StorageError> {
         let created = !dir.exists();
-        std::fs::create_dir_all(dir).map_err(StorageError::io("create", dir))?;
+        if created {
+            std::fs::create_dir_all(dir).map_err(StorageError::io("create", dir))?;
+        }
         let files = Arc::new(LogFiles::new(dir.to_owned()));
         let is_checkpointed = options.recovery_point.is_some();
         let (own_checkpoint, options) = OwnCheckpoint::open(dir, options)?;
         let sync_failure = SyncFailure::load(dir)?;
         let options = sync_failure.map_or(options, |failure| failure.correct(options));
-        compact::complete_swaps(dir)?;
-        let mut found = look(dir, &files)?;
+        let mut found = look(dir, compact::complete_swaps(dir)?, &files)?;
         let was_empty = found.segments.is_empty();
         let mut opened = if was_empty {
             forget_all_snapshots(dir)?;
@@ -270,11 +272,11 @@ impl Opened {
     }
 }
 
-/// Lists the directory, and removes what earlier runs left behind.
-fn look(dir: &Path, files: &Arc<LogFiles>) -> Result<Found, StorageError> {
+/// Sorts the directory's entries, and removes what earlier runs left behind.
+fn look(dir: &Path, entries: Vec<DirEntry>, files: &Arc<LogFiles>) -> Result<Found, StorageError> {
     let mut logs = Vec::new();
     let mut others = Vec::new();
-    for entry in disk::list(dir)? {
+    for entry in entries {
         let name = entry.file_name();
         let Some(name) = name.to_str() else { continue };
         if name.ends_with(DELETED_SUFFIX) || name.ends_with(TEMP_SUFFIX) {
@@ -396,13 +398,11 @@ fn open_segments(
         let active = segments.last();
         active.is_some_and(|active| Arc::ptr_eq(active, proven))
     });
-    forget_unsynced_snapshots(dir, synced.min(tail.end), &recovery.snapshots)?;
+    let mut unsynced_snapshots = forget_unsynced_snapshots(dir, synced.min(tail.end), &recovery.snapshots)?;
     // The indexes of all that was walked are written anew, and synced with the first flush.
     for segment in &segments[begin.min(segments.len() - 1)..] {
         segment.hold_for_write()?;
     }
-    let mut unsynced_snapshots =
-        producer_snapshot::list_snapshots(dir).map_err(StorageError::io("list", dir))?;
     unsynced_snapshots.retain(|snapshot| *snapshot >= synced || recovery.snapshots.contains(snapshot));
     for &snapshot in &unsynced_snapshots {
         if !recovery.snapshots.contains(&snapshot) {
@@ -428,13 +428,17 @@ fn open_segments(
 
 /// Removes the producer snapshots above what is synced and still there, but for those that were just written: they may be
 /// of batches that were lost, and other batches have their offsets now. The flush that makes their offsets durable syncs
-/// that they are gone, or they would come back as good ones.
-fn forget_unsynced_snapshots(dir: &Path, synced: Offset, written: &[Offset]) -> Result<(), StorageError> {
-    let above = producer_snapshot::list_snapshots(dir).map_err(StorageError::io("list", dir))?;
-    above
-        .iter()
-        .filter(|&snapshot| *snapshot > synced && !written.contains(snapshot))
-        .try_for_each(|&snapshot| disk::remove(&producer_snapshot::snapshot_path(dir, snapshot)))
+/// that they are gone, or they would come back as good ones. Returns the others.
+fn forget_unsynced_snapshots(
+    dir: &Path,
+    synced: Offset,
+    written: &[Offset],
+) -> Result<Vec<Offset>, StorageError> {
+    let mut snapshots = producer_snapshot::list_snapshots(dir).map_err(StorageError::io("list", dir))?;
+    for unsynced in snapshots.extract_if(.., |snapshot| *snapshot > synced && !written.contains(snapshot)) {
+        disk::remove(&producer_snapshot::snapshot_path(dir, unsynced))?;
+    }
+    Ok(snapshots)
 }
 
 /// Of a log that begins anew: whatever producers wrote is gone.

@@ -173,9 +173,14 @@ fn remove(dir: &Path, base: Offset) -> Result<(), StorageError> {
 }
 
 /// Finishes the swaps that a crash has interrupted, and removes what had not come to count. Called
-/// before anything else looks at the directory; a crash in here is finished by the next call.
-pub(in crate::log) fn complete(dir: &Path) -> Result<(), StorageError> {
-    let names: Vec<OsString> = disk::list(dir)?.iter().map(DirEntry::file_name).collect();
+/// before anything else looks at the directory; a crash in here is finished by the next call. Returns what is in it then.
+pub(in crate::log) fn complete(dir: &Path) -> Result<Vec<DirEntry>, StorageError> {
+    let entries = disk::list(dir)?;
+    let names: Vec<OsString> = entries.iter().map(DirEntry::file_name).collect();
+    let is_left_over = |name: &str| name.ends_with(CLEANED_SUFFIX) || name.ends_with(SWAP_SUFFIX);
+    if !names.iter().filter_map(|name| name.to_str()).any(is_left_over) {
+        return Ok(entries);
+    }
     let mut swaps: BTreeMap<Offset, Vec<FileKind>> = BTreeMap::new();
     let mut logs = Vec::new();
     for name in names.iter().filter_map(|name| name.to_str()) {
@@ -210,7 +215,7 @@ pub(in crate::log) fn complete(dir: &Path) -> Result<(), StorageError> {
         disk::sync_dir(dir)?;
         tracing::info!(dir = %dir.display(), %base, %end, "a compaction that was interrupted is completed");
     }
-    Ok(())
+    disk::list(dir)
 }
 
 /// The offset after the last batch of a file of batches.
