@@ -55,6 +55,7 @@ pub mod epochs;
 mod error;
 mod flush;
 pub mod format;
+mod gradual_removal;
 mod health;
 pub mod hints;
 mod index;

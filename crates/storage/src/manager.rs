@@ -39,6 +39,7 @@ mod hosted_logs;
 mod missing;
 mod moving;
 mod names;
+mod remover;
 mod retry;
 mod room;
 mod startup;
@@ -54,7 +55,7 @@ pub use startup::StartupReport;
 use background::Background;
 use claims::{Claim, offsets_of};
 use cleaner::Cleaners;
-use directory::{CheckpointedOffsets, DataDirectory};
+use directory::DataDirectory;
 
 /// The clock of everything that must not follow the wall clock's jumps.
 type Monotonic = Instant;
@@ -160,19 +161,12 @@ pub struct LogManager {
     replicas: RwLock<Replicas>,
     names: NameLocks,
     wishes: moving::Wishes,
-    removals: Mutex<Vec<Removal>>,
+    remover: remover::Remover,
     aside: Mutex<Vec<AsideLog>>,
     retries: retry::Retries,
     flusher: Flusher,
     background: Background,
     cleaners: Cleaners,
-}
-
-/// A directory that has lost its name and goes when its time has come.
-#[derive(Debug)]
-struct Removal {
-    path: PathBuf,
-    due: Monotonic,
 }
 
 impl fmt::Debug for LogManager {
@@ -316,12 +310,12 @@ impl LogManager {
         }
         let mut told = Vec::new();
         home.write_checkpoints(|| {
-            let mut offsets = CheckpointedOffsets::default();
+            let mut entries = Vec::new();
             for (partition, hosted) in self.replicas.read().open_logs() {
                 if hosted.directory == directory {
                     let generation = hosted.log.generation();
                     let of_log = offsets_of(partition, &hosted.log);
-                    offsets.insert(&hosted.name, of_log);
+                    entries.push((hosted.name.clone(), of_log));
                     told.extend(
                         of_log
                             .recovery_point
@@ -329,7 +323,7 @@ impl LogManager {
                     );
                 }
             }
-            offsets
+            entries
         })
         .inspect_err(|error| home.health().note(error))?;
         for (log, recovery_point, generation) in told {
@@ -350,6 +344,7 @@ impl LogManager {
         }
         self.cleaners.stop();
         self.background.stop();
+        self.remover.thread.stop();
         self.flusher.shutdown();
         std::thread::scope(|scope| {
             for directory in 0..self.directories.len() {
@@ -419,8 +414,12 @@ impl LogManager {
         }
     }
 
+    fn is_closed(&self) -> bool {
+        self.replicas.read().closed
+    }
+
     fn refuse_when_closed(&self) -> Result<(), StorageError> {
-        if self.replicas.read().closed {
+        if self.is_closed() {
             return Err(StorageError::Closed {
                 path: self.first_dir().to_owned(),
             });

@@ -7,8 +7,17 @@ use std::sync::atomic::Ordering;
 
 use super::Log;
 
+/// What there is to do for a log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PendingWork {
+    /// See [`Log::flush_due`].
+    pub(crate) is_flush_due: bool,
+    /// They are for [`Log::remove_deleted`], now or later.
+    pub(crate) has_deleted_segments: bool,
+}
+
 impl Log {
-    /// Whether [`Log::do_pending_work`] may find any. Not blocking.
+    /// Whether [`Log::pending_work`] may find any. Not blocking.
     pub(crate) fn has_pending_work(&self) -> bool {
         self.pending_work.load(Ordering::Acquire)
     }
@@ -17,15 +26,17 @@ impl Log {
         self.pending_work.store(true, Ordering::Release);
     }
 
-    /// Removes the files whose delay is over, and returns [`Log::flush_due`].
-    pub(crate) fn do_pending_work(&self, now_ms: i64) -> bool {
+    /// Looks for work; the flag stays raised for as long as there is any, or time may bring it.
+    pub(crate) fn pending_work(&self, now_ms: i64) -> PendingWork {
         self.pending_work.swap(false, Ordering::AcqRel);
-        self.remove_deleted();
-        let is_due = self.flush_due(now_ms);
-        if is_due || self.will_flush_by_time() || self.has_files_to_remove() {
+        let work = PendingWork {
+            is_flush_due: self.flush_due(now_ms),
+            has_deleted_segments: self.has_files_to_remove(),
+        };
+        if work.is_flush_due || work.has_deleted_segments || self.will_flush_by_time() {
             self.note_pending_work();
         }
-        is_due
+        work
     }
 
     fn will_flush_by_time(&self) -> bool {

@@ -16,7 +16,7 @@
 use std::{
     ffi::OsString,
     path::Path,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, Weak, atomic::Ordering},
     time::Instant,
 };
 
@@ -28,7 +28,7 @@ use crate::{
     disk,
     error::StorageError,
     format::{DELETED_SUFFIX, FileKind},
-    producer_snapshot,
+    gradual_removal, producer_snapshot,
     segment::Segment,
 };
 
@@ -38,13 +38,18 @@ pub(super) struct Deleted {
     /// In the log's directory, which may get another name meanwhile.
     name: OsString,
     since: Instant,
+    /// Whoever still has it may be reading the file.
+    segment: Weak<Segment>,
 }
 
 impl Deleted {
     /// Removes the file; returns whether it is gone.
     fn remove_from(&self, dir: &Path) -> bool {
         let path = dir.join(&self.name);
-        let removed = disk::remove(&path);
+        let removed = match self.segment.strong_count() {
+            0 => gradual_removal::remove(dir, &path),
+            _ => disk::remove(&path),
+        };
         if let Err(error) = &removed {
             tracing::warn!(path = %path.display(), %error, "deleted segment could not be removed");
         }
@@ -106,7 +111,7 @@ impl Log {
         }
         let start = self.segments.load()[expired].base();
         let gone = self.lift_start(&mut writer, start);
-        drop(writer);
+        drop((writer, segments));
         let count = gone.len();
         self.discard(&structure, gone)?;
         drop(structure);
@@ -143,6 +148,7 @@ impl Log {
         let removed = stay.iter().filter(|&&stays| !stays).count();
         let stay = due.into_iter().zip(stay).filter(|(_, stays)| *stays);
         self.deleted.lock().extend(stay.map(|(file, _)| file));
+        self.note_pending_work();
         removed
     }
 
@@ -233,7 +239,7 @@ impl Log {
         producer_snapshot::remove_snapshots_below(&dir, first)
     }
 
-    fn delete_files(&self, segment: &Segment) -> Result<(), StorageError> {
+    fn delete_files(&self, segment: &Arc<Segment>) -> Result<(), StorageError> {
         segment.close();
         for kind in [
             FileKind::Log,
@@ -248,6 +254,7 @@ impl Log {
                 self.deleted.lock().push(Deleted {
                     name,
                     since: Instant::now(),
+                    segment: Arc::downgrade(segment),
                 });
             }
         }

@@ -1,5 +1,5 @@
-//! What goes on by itself: checkpoints, due flushes, retention, the expiry of idle producers, delayed
-//! removals, and replicas that are tried again.
+//! What goes on by itself: checkpoints, due flushes, retention, the expiry of idle producers,
+//! and replicas that are tried again.
 
 use std::{
     fmt, io,
@@ -11,15 +11,17 @@ use std::{
 use parking_lot::{Condvar, Mutex};
 use protocol::{Offset, TopicPartition};
 
-use super::{LogManager, Monotonic, deletion_clock::wall_clock_ms, directory::DataDirectory};
+use super::{LogManager, Monotonic, deletion_clock::wall_clock_ms, directory::DataDirectory, remover};
 use crate::flush::{FlushFailed, FlushListener};
 
 /// How often logs are asked whether a flush by `flush.ms` is due: the precision of that setting.
 const SETTLING_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the sizes of all logs are added up, for a gauge that is usually read every 15 s.
+const SIZES_INTERVAL: Duration = Duration::from_secs(10);
 /// How often directories are looked at: a failing one is offline about this much later at the latest.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The thread and how to end it.
+/// A thread and how to end it.
 #[derive(Debug, Default)]
 pub(super) struct Background {
     signal: Arc<Signal>,
@@ -39,6 +41,20 @@ struct SignalState {
 }
 
 impl Background {
+    /// Starts the thread, unless it runs.
+    fn start(&self, name: &str, run: impl FnOnce(&Signal) + Send + 'static) -> io::Result<()> {
+        let mut thread = self.thread.lock();
+        if thread.is_none() {
+            let signal = Arc::clone(&self.signal);
+            *thread = Some(
+                thread::Builder::new()
+                    .name(name.to_owned())
+                    .spawn(move || run(&signal))?,
+            );
+        }
+        Ok(())
+    }
+
     /// Ends the thread and waits for it.
     pub(super) fn stop(&self) {
         self.signal.stop();
@@ -47,7 +63,7 @@ impl Background {
         if let Some(thread) = thread.filter(|t| t.thread().id() != thread::current().id())
             && thread.join().is_err()
         {
-            tracing::error!("the log upkeep thread had panicked");
+            tracing::error!("a background thread of the logs had panicked");
         }
     }
 
@@ -94,6 +110,7 @@ impl Signal {
 struct Schedule {
     probe: Monotonic,
     settling: Monotonic,
+    sizes: Monotonic,
     checkpoint: Monotonic,
     retention: Monotonic,
 }
@@ -116,7 +133,7 @@ impl fmt::Debug for Upkeep {
 }
 
 impl LogManager {
-    /// Starts the upkeep thread and the cleaners, which end with [`LogManager::close`] or with the
+    /// Starts the upkeep thread, the remover and the cleaners, which end with [`LogManager::close`] or with the
     /// manager. Retention and compaction never touch what is at or above what `high_watermark` says of a
     /// partition, and nothing where it says `None`. A second call does nothing. The error is that of a
     /// system that gives no thread.
@@ -124,10 +141,6 @@ impl LogManager {
         self: &Arc<Self>,
         high_watermark: impl Fn(TopicPartition) -> Option<Offset> + Send + Sync + 'static,
     ) -> io::Result<()> {
-        let mut thread = self.background.thread.lock();
-        if thread.is_some() {
-            return Ok(());
-        }
         let now = Monotonic::now();
         let high_watermark: Arc<HighWatermark> = Arc::new(high_watermark);
         let upkeep = Upkeep {
@@ -137,16 +150,17 @@ impl LogManager {
             schedule: Schedule {
                 probe: now,
                 settling: now + SETTLING_INTERVAL,
+                sizes: now,
                 checkpoint: now + self.config.checkpoint_interval,
                 retention: now + self.config.retention_interval,
             },
         };
-        let signal = Arc::clone(&self.background.signal);
-        let handle = thread::Builder::new()
-            .name("ottla-log-upkeep".to_owned())
-            .spawn(move || upkeep.run(&signal))?;
-        *thread = Some(handle);
-        drop(thread);
+        self.background
+            .start("ottla-log-upkeep", |signal| upkeep.run(signal))?;
+        let manager = Arc::downgrade(self);
+        self.remover
+            .thread
+            .start("ottla-log-remover", move |signal| remover::run(&manager, signal))?;
         self.start_cleaners(high_watermark)
     }
 
@@ -177,7 +191,7 @@ impl LogManager {
 
 impl LogManager {
     /// Requests the flushes that are due by time or count, or that let recovery begin later, and
-    /// removes the files of deleted segments whose delay is over.
+    /// shows the remover who has deleted segments.
     fn settle(&self, now_ms: i64) {
         self.report_cleaners();
         self.report_directories();
@@ -186,11 +200,17 @@ impl LogManager {
             let logs = replicas.hosted.values().map(|hosted| &hosted.log);
             logs.filter(|log| log.has_pending_work()).cloned().collect()
         };
+        let mut deleting = Vec::new();
         for log in pending {
-            if log.do_pending_work(now_ms) {
+            let work = log.pending_work(now_ms);
+            if work.has_deleted_segments {
+                deleting.push(Arc::downgrade(&log));
+            }
+            if work.is_flush_due {
                 self.flusher.request(log, Arc::new(Unattended));
             }
         }
+        self.remover.look_at(deleting);
     }
 }
 
@@ -237,6 +257,10 @@ impl Upkeep {
             manager.settle(wall_clock_ms());
             self.schedule.settling = next_round(now, SETTLING_INTERVAL);
         }
+        if self.schedule.sizes <= now {
+            manager.report_sizes();
+            self.schedule.sizes = next_round(now, SIZES_INTERVAL);
+        }
         if self.schedule.checkpoint <= now {
             manager.checkpoint();
             if let Err(error) = manager.note_epoch_where_it_lacks() {
@@ -244,17 +268,16 @@ impl Upkeep {
             }
             self.schedule.checkpoint = next_round(now, manager.config.checkpoint_interval);
         }
-        manager.remove_due(now);
         manager.retry_due(now);
         let Schedule {
             probe,
             settling,
+            sizes,
             checkpoint,
             retention,
         } = self.schedule;
-        let next = probe.min(settling).min(checkpoint).min(retention);
-        let others = [manager.next_removal(), manager.next_retry()];
-        others.into_iter().flatten().fold(next, Monotonic::min)
+        let next = probe.min(settling).min(sizes).min(checkpoint).min(retention);
+        manager.next_retry().map_or(next, |retry| retry.min(next))
     }
 }
 

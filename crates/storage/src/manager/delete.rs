@@ -1,11 +1,11 @@
 //! Deleting a partition's log, or putting it aside: by renaming first, removing later, or never.
 
-use std::{fs, io, path::PathBuf};
+use std::{fs, io};
 
 use protocol::TopicPartition;
 
 use super::{
-    Hosted, LogManager, Monotonic, Offline, Removal,
+    Hosted, LogManager, Monotonic, Offline,
     aside::{AsideReason, note_reason},
     claims::{Claim, offsets_of},
     names::{Suffix, suffixed_dir},
@@ -146,9 +146,7 @@ impl LogManager {
                     self.note_aside(&to, directory);
                 }
             }
-            (Fate::Deleted, Claim::Open(hosted)) => {
-                self.schedule_removal(to, Monotonic::now() + hosted.log.config().file_delete_delay);
-            }
+            (Fate::Deleted, Claim::Open(hosted)) => self.schedule_removal_of(&hosted.log),
             // Its settings were never read.
             (Fate::Deleted, Claim::Closed(_)) => {
                 self.schedule_removal(to, Monotonic::now() + self.config.file_delete_delay);
@@ -177,49 +175,5 @@ impl LogManager {
             .or_else(offline)
             .or_else(contested)
             .or_else(|| replicas.futures.get(&partition).map(open))
-    }
-
-    pub(super) fn schedule_removal(&self, path: PathBuf, due: Monotonic) {
-        self.removals.lock().push(Removal { path, due });
-        self.background.wake();
-    }
-
-    /// Removes the directories whose time has come by `now`; one that cannot be removed is tried again.
-    pub(super) fn remove_due(&self, now: Monotonic) {
-        let due: Vec<Removal> = {
-            let mut removals = self.removals.lock();
-            removals.extract_if(.., |removal| removal.due <= now).collect()
-        };
-        if !due.is_empty() {
-            self.forget_given_up();
-        }
-        for removal in due {
-            match fs::remove_dir_all(&removal.path) {
-                Ok(()) => tracing::info!(dir = %removal.path.display(), "removed"),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => {
-                    tracing::warn!(dir = %removal.path.display(), %error, "not removed, will be tried again");
-                    let due = now + self.config.file_delete_delay;
-                    self.removals.lock().push(Removal { due, ..removal });
-                }
-            }
-        }
-    }
-
-    /// Has the checkpoint files forget what was put aside, before nothing is left that shows that it was: the
-    /// next start would miss it. On a full disk they cannot be written, and the removal must not wait.
-    fn forget_given_up(&self) {
-        for (directory, home) in self.directories.iter().enumerate() {
-            if home.has_given_up()
-                && let Err(error) = self.checkpoint_directory(directory)
-            {
-                tracing::warn!(%error, "checkpoint before a removal failed");
-            }
-        }
-    }
-
-    /// When the next removal is due.
-    pub(super) fn next_removal(&self) -> Option<Monotonic> {
-        self.removals.lock().iter().map(|removal| removal.due).min()
     }
 }

@@ -112,16 +112,13 @@ impl LogManager {
     /// Shows how many directories are offline, and how full the others are.
     pub(super) fn report_directories(&self) {
         metrics::gauge!(metric_names::OFFLINE_LOG_DIRECTORIES).set(self.unusable_directories() as f64);
-        for (directory, home) in self.directories.iter().enumerate() {
+        for home in &self.directories {
             let label = absolute(home.path()).display().to_string();
             let offline = f64::from(u8::from(home.is_offline()));
             metrics::gauge!(metric_names::LOG_DIRECTORY_OFFLINE, "directory" => label.clone()).set(offline);
             let Ok(space) = space_of(home) else {
                 continue;
             };
-            let size: u64 = self.sizes_in(directory).iter().map(|log| log.size_bytes).sum();
-            metrics::gauge!(metric_names::LOG_DIRECTORY_SIZE_BYTES, "directory" => label.clone())
-                .set(size as f64);
             metrics::gauge!(metric_names::LOG_DIRECTORY_TOTAL_BYTES, "directory" => label.clone())
                 .set(space.total_bytes as f64);
             metrics::gauge!(metric_names::LOG_DIRECTORY_USABLE_BYTES, "directory" => label.clone())
@@ -132,6 +129,29 @@ impl LogManager {
         for (path, _) in &self.unusable {
             let label = absolute(path).display().to_string();
             metrics::gauge!(metric_names::LOG_DIRECTORY_OFFLINE, "directory" => label).set(1.0);
+        }
+    }
+
+    /// Shows how many bytes the logs of each directory have, which takes a look at every segment.
+    pub(super) fn report_sizes(&self) {
+        let mut sizes = vec![0; self.directories.len()];
+        let replicas = self.replicas.read();
+        for hosted in replicas
+            .open_logs()
+            .map(|(_, hosted)| hosted)
+            .chain(replicas.futures.values())
+        {
+            sizes[hosted.directory] += hosted.log.size_bytes();
+        }
+        drop(replicas);
+        for (home, size) in self
+            .directories
+            .iter()
+            .zip(sizes)
+            .filter(|(home, _)| !home.is_offline())
+        {
+            let label = absolute(home.path()).display().to_string();
+            metrics::gauge!(metric_names::LOG_DIRECTORY_SIZE_BYTES, "directory" => label).set(size as f64);
         }
     }
 }

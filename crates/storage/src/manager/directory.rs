@@ -60,7 +60,7 @@ pub(super) struct DataDirectory {
 #[derive(Debug, Default)]
 struct Checkpoints {
     /// `None` until this process has written them.
-    written: Option<CheckpointedOffsets>,
+    written: Option<Vec<CheckpointEntry>>,
     /// Entries of partitions that did not open: kept, since the next start may open them.
     offline: CheckpointedOffsets,
     /// Names that were given up since the files were written. Until they are written again, no other
@@ -89,6 +89,9 @@ pub(super) struct PartitionOffsets {
     pub(super) log_start: Option<Offset>,
     pub(super) first_dirty: Option<Offset>,
 }
+
+/// A partition and what is said of it. Of two for one partition the later one counts, in each file that it has something for.
+pub(super) type CheckpointEntry = (PartitionName, PartitionOffsets);
 
 impl CheckpointedOffsets {
     /// Every partition that one of the files names an offset of.
@@ -134,11 +137,12 @@ impl CheckpointedOffsets {
         self.topic_ids.remove(name);
     }
 
-    fn extend(&mut self, other: Self) {
-        self.recovery_points.extend(other.recovery_points);
-        self.log_starts.extend(other.log_starts);
-        self.first_dirty.extend(other.first_dirty);
-        self.topic_ids.extend(other.topic_ids);
+    fn entries(&self) -> Vec<CheckpointEntry> {
+        let names: BTreeSet<_> = self.names().chain(self.topic_ids.keys()).collect();
+        names
+            .into_iter()
+            .map(|name| (name.clone(), self.of(name)))
+            .collect()
     }
 }
 
@@ -453,49 +457,51 @@ impl DataDirectory {
         self.checkpoints.lock().given_up.contains(name)
     }
 
-    /// Writes the checkpoint files whose contents have changed. `current` is asked under the lock, so
-    /// that an older answer never replaces a newer one.
+    /// Writes the checkpoint files whose contents have changed. `open_logs` is asked under the lock, so that an older answer
+    /// never replaces a newer one. While it keeps its order, nothing is sorted for a file that stays as it is.
     pub(super) fn write_checkpoints(
         &self,
-        current: impl FnOnce() -> CheckpointedOffsets,
+        open_logs: impl FnOnce() -> Vec<CheckpointEntry>,
     ) -> Result<(), StorageError> {
         let mut checkpoints = self.checkpoints.lock();
-        let mut next = checkpoints.offline.clone();
-        next.extend(current());
-        if checkpoints.given_up.is_empty() && checkpoints.written.as_ref() == Some(&next) {
-            return Ok(());
-        }
+        let mut next = checkpoints.offline.entries();
+        next.append(&mut open_logs());
         // Until all are written nothing is known of the files.
         let written = checkpoints
             .written
             .take()
             .filter(|_| checkpoints.given_up.is_empty());
-        let written = written.as_ref();
+        let written = written.as_deref();
         // Before the others: an offset must never be taken for another topic's.
-        if written.is_none_or(|w| w.topic_ids != next.topic_ids) {
-            self.write_checkpoint(TOPIC_IDS, &next.topic_ids)?;
-        }
-        if written.is_none_or(|w| w.log_starts != next.log_starts) {
-            self.write_checkpoint(LOG_START_OFFSETS, &next.log_starts)?;
-        }
-        if written.is_none_or(|w| w.first_dirty != next.first_dirty) {
-            self.write_checkpoint(CLEANER_OFFSETS, &next.first_dirty)?;
-        }
-        if written.is_none_or(|w| w.recovery_points != next.recovery_points) {
-            self.write_checkpoint(RECOVERY_POINTS, &next.recovery_points)?;
-        }
+        self.write_checkpoint(TOPIC_IDS, written, &next, |said| said.topic_id)?;
+        self.write_checkpoint(LOG_START_OFFSETS, written, &next, |said| said.log_start)?;
+        self.write_checkpoint(CLEANER_OFFSETS, written, &next, |said| said.first_dirty)?;
+        self.write_checkpoint(RECOVERY_POINTS, written, &next, |said| said.recovery_point)?;
         checkpoints.written = Some(next);
         checkpoints.given_up.clear();
         Ok(())
     }
 
-    fn write_checkpoint<T: Display>(
+    /// Writes the file that holds one `value` of each entry, unless it has those of `next` already.
+    fn write_checkpoint<'a, T: Display + PartialEq>(
         &self,
         file: &str,
-        entries: &BTreeMap<PartitionName, T>,
+        written: Option<&'a [CheckpointEntry]>,
+        next: &'a [CheckpointEntry],
+        value: fn(&PartitionOffsets) -> Option<T>,
     ) -> Result<(), StorageError> {
+        let lines = |entries: &'a [CheckpointEntry]| {
+            entries
+                .iter()
+                .filter_map(move |(name, said)| Some((name, value(said)?)))
+        };
+        if written.is_some_and(|written| lines(written).eq(lines(next))) {
+            return Ok(());
+        }
+        let mut sorted = BTreeMap::new();
+        sorted.extend(lines(next).map(|(name, value)| (name.clone(), value)));
         let path = self.path.join(file);
-        write_by_partition(&path, entries).map_err(StorageError::io("write", &path))
+        write_by_partition(&path, &sorted).map_err(StorageError::io("write", &path))
     }
 
     /// Makes renames and creations of partition directories durable.

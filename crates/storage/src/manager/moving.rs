@@ -315,7 +315,7 @@ impl LogManager {
         let Hosted { log, name, directory } = moved_away;
         let to = suffixed_dir(self.directories[*directory].path(), name, Suffix::Delete);
         match durable.then(|| log.rename_dir(&to)) {
-            Some(Ok(())) => self.schedule_removal(to, Monotonic::now() + log.config().file_delete_delay),
+            Some(Ok(())) => self.schedule_removal_of(log),
             Some(Err(error)) => {
                 tracing::warn!(dir = %aside.display(), %error, "a log that was moved away is kept for longer");
                 self.note_aside(aside, *directory);

@@ -163,7 +163,7 @@ impl LogManager {
             replicas: RwLock::new(Replicas::default()),
             names: NameLocks::default(),
             wishes: moving::Wishes::default(),
-            removals: parking_lot::Mutex::default(),
+            remover: super::remover::Remover::default(),
             aside: parking_lot::Mutex::default(),
             retries: Retries::default(),
             background: Background::default(),

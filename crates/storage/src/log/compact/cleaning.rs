@@ -1,6 +1,7 @@
 //! One cleaning under way: the map of the dirty part's keys, and the segments written anew by it.
 
 use std::{
+    cell::Cell,
     collections::HashMap,
     ops::ControlFlow,
     sync::{Arc, atomic::Ordering},
@@ -24,6 +25,7 @@ use crate::{
     },
     error::{Damage, StorageError},
     format::{AbortedEntry, FileKind},
+    gradual_removal::LargeFile,
     index::SegmentIndexes,
     log::Log,
     scan::{ScannedBatch, Scanner},
@@ -32,6 +34,9 @@ use crate::{
 
 /// How long a throttled cleaner sleeps at most before it looks whether it is to end.
 const NAP: Duration = Duration::from_millis(100);
+/// How long a cleaner runs before it lets others. Niceness bounds its share of a processor, but Linux lets it finish a slice of
+/// milliseconds, and a record on its way to three replicas may wait for that at every hand-off. Shorter, and it starves.
+const SLICE: Duration = Duration::from_micros(400);
 /// By producer: the epoch, and the last offset of its data.
 type LastOf = HashMap<ProducerId, (ProducerEpoch, Option<Offset>)>;
 
@@ -58,6 +63,7 @@ struct Cleaning<'a> {
     generation: u64,
     last_batches: LastBatches,
     done: Compacted,
+    slice_began: Cell<Instant>,
 }
 
 /// What the batches tell of those behind them, while segments are written anew.
@@ -99,6 +105,7 @@ pub(super) fn run(
         generation: dirtiness.generation,
         last_batches: LastBatches::of(log, dirtiness.first_uncleanable)?,
         done: Compacted::default(),
+        slice_began: Cell::new(Instant::now()),
     };
     let (map, survivors) = cleaning.build_map(&segments, &aborted, dirtiness)?;
     segments.retain(|sealed| sealed.segment.base() < map.end());
@@ -135,8 +142,16 @@ impl LastBatches {
 }
 
 impl Cleaning<'_> {
+    fn yield_if_due(&self) {
+        if self.slice_began.get().elapsed() >= SLICE {
+            std::thread::yield_now();
+            self.slice_began.set(Instant::now());
+        }
+    }
+
     /// Accounts for bytes read or written, and waits as long as the throttle demands.
     fn pace(&self, bytes: u64) -> Result<(), CompactError> {
+        self.yield_if_due();
         let mut pause = self.resources.throttle.take(bytes, Instant::now());
         loop {
             let log = self.log;
@@ -315,24 +330,30 @@ impl Cleaning<'_> {
             let old: Vec<_> = segments.drain(..group.len()).collect();
             self.done.segments_read += old.len() as u64;
             self.done.segments_left += 1;
+            let base = old[0].segment.base();
             let swapped = self
                 .write_anew(&old, &filter, &mut passed)
-                .and_then(|size| match size {
-                    Some(size) => {
-                        let old: Vec<_> = old.iter().map(|sealed| Arc::clone(&sealed.segment)).collect();
-                        let swapped = self.log.swap_in(&old, size, self.generation)?;
-                        if swapped {
-                            Ok(true)
-                        } else {
-                            Err(CompactError::Interrupted)
-                        }
-                    }
-                    None => Ok(false),
-                });
-            if !matches!(swapped, Ok(true)) && !self.log.has_failed() {
-                self.log.remove_cleaned(old[0].segment.base());
+                .and_then(|size| size.map(|size| self.replace(old, size)).transpose());
+            if !matches!(swapped, Ok(Some(()))) && !self.log.has_failed() {
+                self.log.remove_cleaned(base);
             }
             swapped?;
+        }
+        Ok(())
+    }
+
+    /// Puts the segment of `size` bytes that was written in the place of `old`, and frees those that nobody else has.
+    fn replace(&self, old: Vec<Sealed>, size: u64) -> Result<(), CompactError> {
+        let old: Vec<_> = old.into_iter().map(|sealed| sealed.segment).collect();
+        let open = |segment: &Arc<Segment>| LargeFile::open(&segment.path(FileKind::Log));
+        let files: Vec<_> = old.iter().map(open).collect();
+        if !self.log.swap_in(&old, size, self.generation)? {
+            return Err(CompactError::Interrupted);
+        }
+        for (segment, file) in old.into_iter().zip(files) {
+            if let (Some(_), Some(file)) = (Arc::into_inner(segment), file) {
+                file.free();
+            }
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Deleted partitions, and names that are used again.
 
 use super::*;
+use crate::gradual_removal::tests::{LEN, last_step_of};
 use crate::log::AppendError;
 
 #[test]
@@ -46,6 +47,27 @@ fn a_deleted_partition_is_closed_at_once_and_removed_later() {
     assert_eq!(ending_with(dir.path(), "-delete"), 1, "its delay is not over");
     manager.remove_due(Monotonic::now() + Duration::from_secs(61));
     assert_eq!(ending_with(dir.path(), "-delete"), 0);
+}
+
+#[test]
+fn a_deleted_partition_shrinks_unless_somebody_has_its_log() {
+    for is_read in [false, true] {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (manager, _) = open(dir.path());
+        let partition = partition(0);
+        let log = create(&manager, partition, "orders");
+        append(&log, &"v".repeat(LEN as usize));
+        let whole = log.size_bytes();
+        let file =
+            fs::File::open(crate::format::FileKind::Log.path(&log.dir(), Offset::ZERO)).expect("the segment");
+        let reader = is_read.then_some(log);
+        manager.delete(partition).expect("delete");
+        manager.remove_due(Monotonic::now() + Duration::from_secs(61));
+        assert_eq!(ending_with(dir.path(), "-delete"), 0);
+        let left = file.metadata().expect("open").len();
+        assert_eq!(left, if is_read { whole } else { last_step_of(whole) });
+        drop(reader);
+    }
 }
 
 #[test]

@@ -84,7 +84,7 @@ fn a_log_is_looked_at_for_as_long_as_time_can_bring_it_work() {
     };
     // Whether a flush is due, and whether it is looked at again.
     let look = |now_ms| {
-        let is_due = log.has_pending_work() && log.do_pending_work(now_ms);
+        let is_due = log.has_pending_work() && log.pending_work(now_ms).is_flush_due;
         (is_due, log.has_pending_work())
     };
     let hour = Duration::from_secs(3600);
@@ -105,8 +105,10 @@ fn a_log_is_looked_at_for_as_long_as_time_can_bring_it_work() {
     log.advance_log_start(Offset(1)).expect("deleted");
     assert_eq!(look(0), (false, true), "its files wait for their delay");
     configure(None, Duration::ZERO);
-    assert_eq!(look(0), (false, false));
-    assert_eq!(ending_with(&log.dir(), ".deleted"), 0);
+    manager.background(|_| None).expect("threads");
+    wait_until("they are removed", || ending_with(&log.dir(), ".deleted") == 0);
+    wait_until("the log is left alone", || !log.has_pending_work());
+    manager.close(None);
 }
 
 #[test]

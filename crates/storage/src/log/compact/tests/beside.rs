@@ -4,6 +4,7 @@ use std::sync::{Arc, atomic::AtomicI64};
 
 use super::*;
 use crate::ReadRequest;
+use crate::gradual_removal::tests::{LEN, last_step_of};
 
 /// Tells the others, also when it panics, that a thread is done.
 struct Done<'a>(&'a AtomicBool);
@@ -50,6 +51,26 @@ fn readers_of_replaced_segments_are_not_disturbed() {
         segment
             .with_indexes(|indexes| assert!(indexes.position_for(Offset(19)) < size))
             .expect("pinned");
+    }
+}
+
+#[test]
+fn a_replaced_segment_shrinks_unless_somebody_has_it() {
+    for is_read in [false, true] {
+        let log = TestLog::new(LogConfig {
+            segment_bytes: 1 << 30,
+            ..config()
+        });
+        put(&log, "a", Some(&"x".repeat(LEN as usize)));
+        put(&log, "a", Some("y"));
+        let whole = log.size_bytes();
+        let file = fs::File::open(FileKind::Log.path(&log.dir(), Offset::ZERO)).expect("the segment");
+        let reader = is_read.then(|| log.active());
+        log.roll(0).expect("roll");
+        compact(&log, 0);
+        let left = file.metadata().expect("open").len();
+        assert_eq!(left, if is_read { whole } else { last_step_of(whole) });
+        drop(reader);
     }
 }
 

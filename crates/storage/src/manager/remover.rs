@@ -1,0 +1,145 @@
+//! The thread that removes deleted partitions and segments from the disk. That may take minutes, for which checkpoints and
+//! due flushes must not wait.
+
+use std::{
+    fs, io,
+    path::PathBuf,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+
+use super::{
+    LogManager, Monotonic,
+    background::{Background, Signal},
+};
+use crate::{disk, gradual_removal, log::Log};
+
+/// With nothing to do; whoever brings work wakes it.
+const REST: Duration = Duration::from_secs(3600);
+
+/// The thread and its work.
+#[derive(Debug, Default)]
+pub(super) struct Remover {
+    pub(super) thread: Background,
+    directories: Mutex<Vec<Removal>>,
+    /// Those with deleted segments, whose delay may be over.
+    logs: Mutex<Vec<Weak<Log>>>,
+}
+
+/// A directory that has lost its name and goes when its time has come.
+#[derive(Debug)]
+struct Removal {
+    path: PathBuf,
+    due: Monotonic,
+    /// The log that it was, where that is known: whoever still has it may be reading.
+    log: Option<Weak<Log>>,
+}
+
+impl Remover {
+    /// Has these logs looked at, in place of those that have not had their turn.
+    pub(super) fn look_at(&self, logs: Vec<Weak<Log>>) {
+        if !logs.is_empty() {
+            *self.logs.lock() = logs;
+            self.thread.wake();
+        }
+    }
+
+    fn schedule(&self, removal: Removal) {
+        self.directories.lock().push(removal);
+        self.thread.wake();
+    }
+
+    fn next_due(&self) -> Monotonic {
+        let next = self.directories.lock().iter().map(|removal| removal.due).min();
+        next.unwrap_or_else(|| Monotonic::now() + REST)
+    }
+}
+
+/// Until the manager is closed or gone.
+pub(super) fn run(manager: &Weak<LogManager>, signal: &Signal) {
+    while let Some(manager) = manager.upgrade() {
+        let logs = std::mem::take(&mut *manager.remover.logs.lock());
+        for log in logs
+            .iter()
+            .filter_map(Weak::upgrade)
+            .take_while(|_| !manager.is_closed())
+        {
+            log.remove_deleted();
+        }
+        manager.remove_due(Monotonic::now());
+        let next = manager.remover.next_due();
+        // The wait must not keep the manager alive.
+        drop(manager);
+        if !signal.wait(next) {
+            return;
+        }
+    }
+}
+
+impl LogManager {
+    pub(super) fn schedule_removal(&self, path: PathBuf, due: Monotonic) {
+        self.remover.schedule(Removal { path, due, log: None });
+    }
+
+    /// Of a log whose directory has been renamed, after its `file.delete.delay.ms`.
+    pub(super) fn schedule_removal_of(&self, log: &Arc<Log>) {
+        self.remover.schedule(Removal {
+            path: log.dir(),
+            due: Monotonic::now() + log.config().file_delete_delay,
+            log: Some(Arc::downgrade(log)),
+        });
+    }
+
+    /// Removes the directories whose time has come by `now`; one that cannot be removed is tried again. What a close leaves, the
+    /// next start finds.
+    pub(super) fn remove_due(&self, now: Monotonic) {
+        let due: Vec<Removal> = {
+            let mut removals = self.remover.directories.lock();
+            removals.extract_if(.., |removal| removal.due <= now).collect()
+        };
+        if !due.is_empty() {
+            self.forget_given_up();
+        }
+        for removal in due {
+            self.remove_files_gradually(&removal);
+            if self.is_closed() {
+                return;
+            }
+            match fs::remove_dir_all(&removal.path) {
+                Ok(()) => tracing::info!(dir = %removal.path.display(), "removed"),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => {
+                    tracing::warn!(dir = %removal.path.display(), %error, "not removed, will be tried again");
+                    let due = now + self.config.file_delete_delay;
+                    self.remover.directories.lock().push(Removal { due, ..removal });
+                }
+            }
+        }
+    }
+
+    /// Where nobody can be reading them. What is left goes with the directory, and errors are told then.
+    fn remove_files_gradually(&self, Removal { path, log, .. }: &Removal) {
+        if log.as_ref().is_none_or(|log| log.strong_count() > 0) {
+            return;
+        }
+        for entry in disk::list(path).unwrap_or_default() {
+            if self.is_closed() || gradual_removal::remove(path, &entry.path()).is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Has the checkpoint files forget what was put aside, before nothing is left that shows that it was: the
+    /// next start would miss it. On a full disk they cannot be written, and the removal must not wait.
+    fn forget_given_up(&self) {
+        for (directory, home) in self.directories.iter().enumerate() {
+            if home.has_given_up()
+                && let Err(error) = self.checkpoint_directory(directory)
+            {
+                tracing::warn!(%error, "checkpoint before a removal failed");
+            }
+        }
+    }
+}
