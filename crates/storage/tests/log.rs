@@ -83,6 +83,19 @@ fn durable_is_what_was_flushed() {
 }
 
 #[test]
+fn a_log_in_the_page_cache_is_written_behind_its_end() {
+    let log = TestLog::new(LogConfig {
+        flush_messages: u64::MAX,
+        ..LogConfig::default()
+    });
+    let due: Vec<_> = (1..=8)
+        .filter(|_| lead(&log, batch(1, 5 << 20), 0).flush_due)
+        .collect();
+    assert_eq!(due, [4, 7], "past 16 and 32 MiB");
+    assert_eq!(log.durable_offset(), Offset(8), "nobody waits for it");
+}
+
+#[test]
 fn a_follower_takes_only_what_follows() {
     let log = TestLog::new(LogConfig::default());
     log.append_as_follower(placed(0, 1, 3, 5)).expect("append");

@@ -103,8 +103,7 @@ impl Partition {
             check_epochs(&batches, epoch)?;
             append_following(&self.log.load(), previous, batches).map(|info| {
                 metrics::counter!(metric_names::REPLICATION_BYTES_IN).increment(info.bytes);
-                after.flush =
-                    info.flush_due || self.log.load().is_worth_evicting(self.follower_cache_bytes());
+                after.flush = info.flush_due;
                 after.moved = true;
             })
         } else {

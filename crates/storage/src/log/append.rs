@@ -22,6 +22,9 @@ use crate::{
 
 /// Bytes at the front of a batch that hold what a leader decides: base offset and leader epoch.
 const PREFIX_LEN: usize = 16;
+/// A log that is acknowledged from the page cache is flushed after each so many bytes all the same. A whole segment at its roll
+/// would fill the disk's queue and hold up appends for tenths of a second; and only what is on the disk can leave the cache.
+const WRITE_BEHIND_BYTES: u64 = 16 << 20;
 
 /// What a leader is asked to append.
 #[derive(Clone, Debug)]
@@ -53,7 +56,7 @@ pub struct AppendInfo {
     pub next_offset: Offset,
     /// Bytes written.
     pub bytes: u64,
-    /// A flush is due, by `flush.messages`: request one.
+    /// A flush is due, by `flush.messages` or by the bytes that wait for the disk: request one.
     pub flush_due: bool,
 }
 
@@ -324,6 +327,7 @@ impl Log {
                 Some(before) => AppendInfo {
                     first_offset: before.first_offset,
                     bytes: before.bytes + written.bytes,
+                    flush_due: before.flush_due || written.flush_due,
                     ..written
                 },
             });
@@ -398,7 +402,8 @@ impl Log {
             log_start_offset: self.log_start_offset(),
             next_offset,
             bytes: len,
-            flush_due: writer.unflushed_records >= flush_messages,
+            flush_due: writer.unflushed_records >= flush_messages
+                || position % WRITE_BEHIND_BYTES + len >= WRITE_BEHIND_BYTES,
         })
     }
 }

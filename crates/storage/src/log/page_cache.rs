@@ -13,7 +13,6 @@ use super::Log;
 
 /// Pages go in steps of the kernel's largest folio: one that lies partly outside a range would stay for good.
 const STEP_BYTES: u64 = 2 << 20;
-const WORTH_A_FLUSH: u64 = 16 << 20;
 
 /// Fills `buffer` from `position` on, unless that would wait for the disk or the file system cannot tell.
 pub(super) fn read_if_cached(file: &File, position: u64, buffer: &mut [u8]) -> Option<()> {
@@ -51,15 +50,6 @@ impl Evicted {
 }
 
 impl Log {
-    /// Whether a flush would let [`Log::evict_behind`] give back much: of a log that is acknowledged from the page cache
-    /// nothing else asks for one.
-    pub fn is_worth_evicting(&self, keep: u64) -> bool {
-        let active = self.active();
-        let mut evicted = *self.evicted.lock();
-        let range = evicted.advance(active.base(), active.size(), keep);
-        range.end - range.start >= WORTH_A_FLUSH
-    }
-
     /// Takes all but the last `keep` bytes of the active segment out of the page cache; to be called after a flush. Nothing
     /// can be lost by it: the kernel drops only what is on the disk.
     pub fn evict_behind(&self, keep: u64) {
