@@ -24,10 +24,10 @@ def say(text: str) -> None:
 
 
 @contextmanager
-def started(program: Path, options: argparse.Namespace) -> Iterator[WorkloadsTurn]:
+def started(program: Path, options: argparse.Namespace, properties: dict[str, str] | None = None) -> Iterator[WorkloadsTurn]:
     client = Client(options.load)
     with tempfile.TemporaryDirectory(prefix="ottla-bench-") as folder:
-        cluster = Ottla(folder, options.base_port, {}, program)
+        cluster = Ottla(folder, options.base_port, properties or {}, program)
         try:
             since = cluster.start()
             client.call("ready", "--bootstrap", cluster.bootstrap, "--brokers", BROKERS, "--since", since, timeout=150)
