@@ -75,7 +75,7 @@ impl ImageDelta {
             && self.new_lineage.is_none()
     }
 
-    /// Topics that have [`ImageDelta::changed_partitions`].
+    /// Topics that are new or differ, and have partitions.
     pub fn changed_topics(&self) -> impl Iterator<Item = TopicId> {
         self.changed_topics.iter().map(|(_, newer)| newer.id)
     }

@@ -406,8 +406,8 @@ fn assert_delta(older: &ClusterImage, newer: &ClusterImage) {
         }
     }
     assert_eq!(delta.changed_partitions().collect::<Vec<_>>(), changed);
-    let mut topics: Vec<_> = changed.iter().map(|(tp, _)| tp.topic_id).collect();
-    topics.dedup();
+    let differs = |id: &TopicId| older.topics.get(id) != newer.topics.get(id);
+    let topics: Vec<_> = newer.topics.keys().copied().filter(differs).collect();
     assert_eq!(delta.changed_topics().collect::<Vec<_>>(), topics);
     let gone = older
         .topics
