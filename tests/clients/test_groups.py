@@ -44,6 +44,8 @@ class GroupsTest(ConsumersTest):
         self.settle((lazy, 4))
         eager = self.join()
         self.settle((eager, 4))
+        # It comes back by polling. Closed with its revocation unserved, librdkafka 2.16 may wait for itself for ever.
+        self.settle((lazy, 2), (eager, 2))
 
     def test_an_instance_a_second_time_fences_the_first(self):
         first = self.join(group_instance_id="instance")
