@@ -1,7 +1,7 @@
 //! Removing a large file in steps, so that nobody's fsync waits for all of it.
 //!
 //! A file system frees and discards a file's blocks in one piece, when its last name and descriptor go. Cut shorter step by step,
-//! it holds up others for a step at a time. Nobody may see it shrink, so:
+//! it holds up others for a step at a time. Neither clients nor recovery may see it shrink, so:
 //!
 //! - the caller knows that nobody in this process reads it any more;
 //! - it has no name, not a hard link either, and a power loss brings none back;
