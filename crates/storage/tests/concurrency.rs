@@ -78,9 +78,11 @@ fn readers_see_whole_batches_of_one_history() {
             3 => log
                 .truncate_to(Offset((end - 17).max(log.log_start_offset().0)))
                 .expect("truncate"),
-            5 => log
-                .advance_log_start(Offset(end - 60).max(Offset(0)))
-                .expect("advance"),
+            5 => {
+                let start = Offset(end - 60).max(Offset(0));
+                log.advance_log_start(start).expect("advance");
+                log.remove_deleted();
+            }
             6 if round % 5 == 0 => log.truncate_fully_and_start_at(Offset(end)).expect("start anew"),
             _ => {}
         }

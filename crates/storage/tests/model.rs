@@ -283,6 +283,7 @@ fn run(steps: Vec<Step>) {
             Step::AdvanceStart { at } => {
                 let offset = model.pick(at);
                 log.advance_log_start(Offset(offset)).expect("advance");
+                log.remove_deleted();
                 model.knows_producers &= offset == model.start;
                 model.start = offset;
             }

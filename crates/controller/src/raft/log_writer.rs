@@ -367,10 +367,11 @@ impl<F: Fn(u64)> Writer<F> {
 pub(crate) fn purge_log(log: &Log, upto: LogId) -> io::Result<()> {
     let start = offset_after(upto)?;
     if log.log_end_offset() <= start {
-        log.truncate_fully_and_start_at(start).map_err(io::Error::other)
-    } else {
-        log.advance_log_start(start).map_err(io::Error::other)
+        return log.truncate_fully_and_start_at(start).map_err(io::Error::other);
     }
+    log.advance_log_start(start).map_err(io::Error::other)?;
+    log.remove_deleted();
+    Ok(())
 }
 
 /// The offset that follows an entry.

@@ -101,6 +101,8 @@ fn retention_shrinks_a_segment_unless_somebody_has_it() {
         };
         let reader = is_read.then(|| log.cached_read(request).expect("it is there"));
         assert_eq!(log.delete_expired(None, Offset(1)).expect("deleted"), 1);
+        assert_eq!(len(&file), whole, "who deletes does not wait for the removal");
+        assert!(log.remove_deleted() > 0);
         assert_eq!(len(&file), if is_read { whole } else { last_step_of(whole) });
         drop(reader);
     }

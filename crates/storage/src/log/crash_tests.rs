@@ -193,6 +193,7 @@ fn a_crash_anywhere_in_retention_loses_only_what_is_deleted() {
     log.flush().expect("flush");
     let images = images(&log, || {
         log.advance_log_start(Offset(25)).expect("advance");
+        log.remove_deleted();
         log.flush().expect("flush");
     });
     for image in &images {
@@ -341,7 +342,9 @@ fn retention_stops_no_append() {
     };
     let deleted = faults::with(append, || {
         log.advance_log_start(Offset(17)).expect("advance");
-        log.delete_expired(Some(0), Offset(60)).expect("retention")
+        let expired = log.delete_expired(Some(0), Offset(60)).expect("retention");
+        log.remove_deleted();
+        expired
     });
     assert!(
         deleted > 0 && next.get() > 80,

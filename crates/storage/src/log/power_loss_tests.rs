@@ -134,6 +134,7 @@ fn a_producer_snapshot_is_not_lost_while_it_is_written_again() {
     log.roll(0).expect("roll");
     log.flush().expect("flush");
     log.advance_log_start(Offset(1)).expect("advance");
+    log.remove_deleted();
     let journal = Journal::of(&log.dir());
     let moments = journal.moments(|| faults::with(journal.hook(), || log.close(true).expect("close")));
     assert!(moments.len() > 3, "{moments:?}");
@@ -307,6 +308,7 @@ fn what_a_deletion_leaves_is_not_a_lost_end() {
     let oldest = FileKind::Log.path(&dir, bases[0]);
     let bytes = fs::read(&oldest).expect("read");
     log.advance_log_start(Offset(30)).expect("advance");
+    log.remove_deleted();
     drop(log);
     fs::write(&oldest, bytes).expect("write");
     // The last checkpoint is from when there was one segment.
@@ -338,6 +340,7 @@ fn a_new_beginning_that_is_interrupted_is_no_loss() {
     lead(&log, sequenced(1, 0, 6), 0);
     log.flush().expect("flush");
     log.advance_log_start(Offset(3)).expect("advance");
+    log.remove_deleted();
     let journal = Journal::of(&path);
     let moments = journal.moments(|| {
         faults::with(journal.hook(), || {
@@ -372,6 +375,7 @@ fn a_log_that_lost_its_end_goes_by_what_is_left() {
     }
     log.flush().expect("flush");
     log.advance_log_start(Offset(1)).expect("advance");
+    log.remove_deleted();
     let (dir, active) = (log.dir(), log.active().path(FileKind::Log));
     let of_one = log.active().size() / 9;
     drop(log);

@@ -4,7 +4,8 @@
 //! the writer lock, in memory: the new start, the epochs and segments that lie below it, and that nobody
 //! syncs those any more (from [`Log::lift_start`] on). The files follow under the structure lock alone:
 //! nothing is looked up in a segment that is not listed, and whoever still has one from an older list looks
-//! again when its files are not there. Unlinking, which takes long for large files, needs no lock at all.
+//! again when its files are not there. Unlinking, which takes long for large files, needs no lock at all, and
+//! is left to [`Log::remove_deleted`]: whoever moves the start may be the one who appends.
 //!
 //! Nothing of that is synced but the start, where a checkpoint may be too old to tell what a crash leaves of it (see
 //! [`OwnCheckpoint`](super::own_checkpoint::OwnCheckpoint)). A crash in between leaves segments below the start: all of them, or the newest
@@ -59,8 +60,7 @@ impl Deleted {
 
 impl Log {
     /// Moves the log's start to `offset`, at most the log's end, and deletes the segments that lie
-    /// wholly below it. Their files are renamed `.deleted` and removed by [`Log::remove_deleted`]
-    /// after `file.delete.delay.ms`; at once where that is zero.
+    /// wholly below it. Their files are renamed `.deleted`, and wait for [`Log::remove_deleted`].
     pub fn advance_log_start(&self, offset: Offset) -> Result<(), StorageError> {
         let structure = self.structure.lock();
         let gone = {
@@ -71,10 +71,7 @@ impl Log {
             }
             self.lift_start(&mut writer, offset)
         };
-        self.discard(&structure, gone)?;
-        drop(structure);
-        self.remove_deleted();
-        Ok(())
+        self.discard(&structure, gone)
     }
 
     /// Deletes the oldest segments that `retention.ms` or `retention.bytes` no longer keeps, none that
@@ -114,13 +111,11 @@ impl Log {
         drop((writer, segments));
         let count = gone.len();
         self.discard(&structure, gone)?;
-        drop(structure);
-        self.remove_deleted();
         Ok(count)
     }
 
     /// Removes the files of segments that were deleted `file.delete.delay.ms` ago. Returns how many
-    /// files went.
+    /// files went. A [`LogManager`](crate::LogManager) sees to it for its logs; of any other, its owner does.
     pub fn remove_deleted(&self) -> usize {
         let some_left = !self.unlisted.lock().is_empty() && self.check_open().is_ok();
         if some_left && let Err(error) = self.discard(&self.structure.lock(), Vec::new()) {

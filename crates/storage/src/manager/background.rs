@@ -195,12 +195,13 @@ impl LogManager {
     fn settle(&self, now_ms: i64) {
         self.report_cleaners();
         self.report_directories();
-        let pending: Vec<_> = {
-            let replicas = self.replicas.read();
-            let logs = replicas.hosted.values().map(|hosted| &hosted.log);
-            logs.filter(|log| log.has_pending_work()).cloned().collect()
-        };
-        let mut deleting = Vec::new();
+        let replicas = self.replicas.read();
+        let logs = replicas.hosted.values().map(|hosted| &hosted.log);
+        let pending: Vec<_> = logs.filter(|log| log.has_pending_work()).cloned().collect();
+        // Future logs are few, and flushed by whoever fills them.
+        let futures = replicas.futures.values();
+        let mut deleting: Vec<_> = futures.map(|future| Arc::downgrade(&future.log)).collect();
+        drop(replicas);
         for log in pending {
             let work = log.pending_work(now_ms);
             if work.has_deleted_segments {

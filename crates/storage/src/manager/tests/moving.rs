@@ -571,3 +571,19 @@ fn what_was_deleted_from_a_copy_is_removed_where_the_copy_has_moved_to() {
     assert!(future.remove_deleted() > 0);
     assert_eq!(ending_with(&place, ".deleted"), 0);
 }
+
+#[test]
+fn what_is_deleted_from_a_copy_is_removed_while_the_move_lasts() {
+    let ground = Ground::new();
+    let future = ground.fill();
+    future.set_config(LogConfig {
+        file_delete_delay: Duration::ZERO,
+        ..LogConfig::default()
+    });
+    future.roll(0).expect("roll");
+    future.advance_log_start(Offset(3)).expect("its end");
+    assert!(ending_with(&future.dir(), ".deleted") > 0);
+    ground.manager.background(|_| None).expect("threads");
+    wait_until("they are removed", || ending_with(&future.dir(), ".deleted") == 0);
+    ground.manager.close(None);
+}

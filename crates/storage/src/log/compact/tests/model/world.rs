@@ -156,6 +156,7 @@ impl World {
                 let (now, upper) = (self.now, Offset(self.durable));
                 self.perform(crash, Order::Files, |log| {
                     log.delete_expired(Some(now), upper).expect("retention");
+                    log.remove_deleted();
                 });
             }
             Step::DeleteRecords { at } => {
@@ -163,6 +164,7 @@ impl World {
                 let to = start + at.index((self.durable - start) as usize + 1) as i64;
                 self.perform(crash, Order::Files, |log| {
                     log.advance_log_start(Offset(to)).expect("advance");
+                    log.remove_deleted();
                 });
             }
             Step::Truncate { at } => self.truncate(at, crash),
