@@ -75,9 +75,16 @@ impl ImageDelta {
             && self.new_lineage.is_none()
     }
 
-    /// Topics that are new or differ, and have partitions.
-    pub fn changed_topics(&self) -> impl Iterator<Item = TopicId> {
-        self.changed_topics.iter().map(|(_, newer)| newer.id)
+    /// Topics with partitions that are new or have other replicas: not those of which only leaders or in-sync replicas differ.
+    pub fn topics_with_other_replicas(&self) -> impl Iterator<Item = TopicId> {
+        let has_other_replicas = |(older, newer): &&(Partitions, Arc<Topic>)| {
+            older.diff(&newer.partitions).any(|item| match item {
+                DiffItem::Add(..) | DiffItem::Remove(..) => true,
+                DiffItem::Update { old, new } => old.1.replicas != new.1.replicas,
+            })
+        };
+        let topics = self.changed_topics.iter().filter(has_other_replicas);
+        topics.map(|(_, newer)| newer.id)
     }
 
     /// Partitions that are new or whose record differs, as they now are, in order. They are found as they are asked for: several

@@ -406,9 +406,17 @@ fn assert_delta(older: &ClusterImage, newer: &ClusterImage) {
         }
     }
     assert_eq!(delta.changed_partitions().collect::<Vec<_>>(), changed);
-    let differs = |id: &TopicId| older.topics.get(id) != newer.topics.get(id);
+    let replicas = |image: &ClusterImage, id: &TopicId| -> Vec<_> {
+        let partitions = image
+            .topics
+            .get(id)
+            .into_iter()
+            .flat_map(|topic| topic.partitions.values());
+        partitions.map(|partition| partition.replicas.clone()).collect()
+    };
+    let differs = |id: &TopicId| replicas(older, id) != replicas(newer, id);
     let topics: Vec<_> = newer.topics.keys().copied().filter(differs).collect();
-    assert_eq!(delta.changed_topics().collect::<Vec<_>>(), topics);
+    assert_eq!(delta.topics_with_other_replicas().collect::<Vec<_>>(), topics);
     let gone = older
         .topics
         .keys()

@@ -51,7 +51,7 @@ fn changed_topics(older: &ClusterImage, newer: &ClusterImage, delta: &ImageDelta
         .filter_map(|id| newer.partitions_by_broker.get(id))
         .flatten();
     delta
-        .changed_topics()
+        .topics_with_other_replicas()
         .chain(moved.map(|tp| tp.topic_id))
         .collect()
 }
