@@ -132,6 +132,13 @@ pub(crate) fn sync_dir(path: &Path) -> Result<(), StorageError> {
     sync_open_dir(&open(path)?, path)
 }
 
+/// Makes all durable that was written to the file system of `dir`, where [that is dependable](crate::syncfs).
+pub(crate) fn sync_file_system(dir: &File, path: &Path) -> Result<(), StorageError> {
+    step("syncfs", path)
+        .and_then(|()| Ok(rustix::fs::syncfs(dir)?))
+        .map_err(StorageError::io("sync the file system of", path))
+}
+
 /// fdatasync of a file by its name. That it is gone is no error: retention or truncation removed it.
 pub(crate) fn sync_if_present(path: &Path) -> Result<(), StorageError> {
     match open(path).and_then(|file| sync_data(&file, path)) {

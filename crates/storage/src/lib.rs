@@ -73,6 +73,7 @@ mod recovery;
 mod scan;
 mod segment;
 mod space;
+mod syncfs;
 
 pub use clean_shutdown::boot_id;
 pub use compaction::{Dirtiness, FilterError, Throttle};
@@ -87,7 +88,8 @@ pub use log::{
 pub use log_config::LogConfig;
 pub use manager::{
     AsideLog, AsideReason, CleanerConfig, DeletionClock, DirectorySpace, DirectoryStatus, LogManager,
-    ManagerConfig, NamedDirectory, OpenError, RemoveAsideError, ReplicaSize, StartupReport, WallClock,
+    ManagerConfig, NamedDirectory, NewLog, OpenError, RemoveAsideError, ReplicaSize, StartupReport,
+    WallClock,
 };
 pub use paced_file::PacedFile;
 pub use producers::{

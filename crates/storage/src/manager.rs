@@ -39,6 +39,7 @@ mod hosted_logs;
 mod missing;
 mod moving;
 mod names;
+mod new_logs;
 mod remover;
 mod retry;
 mod room;
@@ -50,6 +51,7 @@ pub use deletion_clock::{DeletionClock, WallClock};
 pub use describe::{DirectorySpace, DirectoryStatus, ReplicaSize};
 pub use error::OpenError;
 pub use moving::NamedDirectory;
+pub use new_logs::NewLog;
 pub use startup::StartupReport;
 
 use background::Background;

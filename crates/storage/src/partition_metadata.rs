@@ -4,13 +4,17 @@
 //! tells which one it is. Kafka's format: `version: 0` and `topic_id: <22 characters>`.
 
 use std::{
-    io,
+    io::{self, IoSlice},
     path::{Path, PathBuf},
 };
 
 use protocol::TopicId;
 
-use crate::durable_file::{read_if_present, write_atomically};
+use crate::{
+    disk,
+    durable_file::{read_if_present, write_atomically},
+    error::StorageError,
+};
 
 /// The file's name within a partition's directory.
 pub const FILE_NAME: &str = "partition.metadata";
@@ -37,8 +41,23 @@ pub enum PartitionMetadataError {
 
 /// Writes the topic id into a partition's directory, durably.
 pub fn store(dir: &Path, topic_id: TopicId) -> io::Result<()> {
-    let text = format!("version: 0\ntopic_id: {topic_id}\n");
-    write_atomically(&dir.join(FILE_NAME), text.as_bytes())
+    write_atomically(&dir.join(FILE_NAME), text(topic_id).as_bytes())
+}
+
+/// Writes it into a directory that nobody believes before it is synced.
+pub(crate) fn store_unsynced(dir: &Path, topic_id: TopicId) -> Result<(), StorageError> {
+    let path = dir.join(FILE_NAME);
+    let text = text(topic_id);
+    disk::write_at(
+        &disk::create(&path)?,
+        &path,
+        &mut [IoSlice::new(text.as_bytes())],
+        0,
+    )
+}
+
+fn text(topic_id: TopicId) -> String {
+    format!("version: 0\ntopic_id: {topic_id}\n")
 }
 
 /// Reads the topic id of a partition's directory; `None` when there is no such file.

@@ -5,6 +5,7 @@
 //! A lagging view never deletes data: what the metadata has not been seen to delete is put aside as
 //! stray and kept for a day.
 
+mod ahead;
 mod recovered;
 
 use std::collections::{BTreeSet, HashMap};
@@ -131,10 +132,17 @@ impl ReplicaManager {
                 wanted.push(tp);
             }
         }
-        self.for_each(wanted, |tp| {
-            self.bring_in_line(tp, image, &configs[&tp.topic_id], my_epoch, lease)
-        })
-        .await;
+        let bring_in_line =
+            |tp: TopicPartition| self.bring_in_line(tp, image, &configs[&tp.topic_id], my_epoch, lease);
+        let (new, known): (Vec<_>, Vec<_>) = wanted.into_iter().partition(|&tp| self.is_new(tp));
+        let create = async {
+            for batch in new.chunks(ahead::BATCH) {
+                self.create_ahead(batch, image, &configs).await;
+                self.for_each(batch.to_vec(), bring_in_line).await;
+            }
+        };
+        // A change of leader does not wait for a large topic's directories.
+        tokio::join!(self.for_each(known, bring_in_line), create);
     }
 
     async fn for_each<F: Future<Output = ()>>(
@@ -210,7 +218,6 @@ impl ReplicaManager {
             self.abandon_move(tp).await;
         }
         let (logs, hints) = (Arc::clone(&self.shared.logs), self.hints.clone());
-        self.noted.lock().remove(&tp);
         let deleted = self.shared.run_for_metadata(move || {
             if let Some(hints) = hints
                 && let Err(error) = hints.remove(tp)

@@ -5,7 +5,7 @@ use std::{fs, sync::Arc};
 use protocol::{DirectoryId, Offset, TopicName, TopicPartition};
 
 use super::{
-    Hosted, LogManager, Offline,
+    Hosted, LogManager, NewLog, Offline,
     aside::{AsideReason, note_reason},
     closed_segments,
     delete::Fate,
@@ -20,6 +20,13 @@ use crate::{
     log_config::LogConfig,
     partition_metadata,
 };
+
+/// What became of the search for a replica.
+pub(super) enum Sought {
+    Open(Arc<Log>),
+    /// Nothing of it is here, and nothing speaks against making it.
+    Absent,
+}
 
 impl LogManager {
     /// The log of a partition, created if it is not here yet, with `config` from here on: one that was found
@@ -61,20 +68,46 @@ impl LogManager {
         home: Option<DirectoryId>,
         config: &LogConfig,
     ) -> Result<Arc<Log>, StorageError> {
+        if let Sought::Open(log) = self.seek(partition, name, home, config)? {
+            return Ok(log);
+        }
+        // A wish does not make up for a directory that may come back with the log.
+        let directory = self.home_for(home)?;
+        let wished = self.wishes.take(name).and_then(|id| self.online(id));
+        let new = NewLog {
+            partition,
+            topic: name.0.clone(),
+            config: config.clone(),
+        };
+        self.make(wished.unwrap_or(directory), &new)
+    }
+
+    /// Looks for the replica wherever it may lie, and opens it. The caller holds the lock on its name.
+    pub(super) fn seek(
+        &self,
+        partition: TopicPartition,
+        name: &PartitionName,
+        home: Option<DirectoryId>,
+        config: &LogConfig,
+    ) -> Result<Sought, StorageError> {
         self.refuse_when_closed()?;
         if let Some(log) = self.found(partition, home)? {
             log.set_config(config.clone());
-            return Ok(log);
+            return Ok(Sought::Open(log));
         }
         if let Some(log) = self.decide_contest(partition, name, home, config)? {
-            return Ok(log);
+            return Ok(Sought::Open(log));
         }
         let offline = self.replicas.read().offline.get(&partition).cloned();
         match offline {
             Some(offline) if offline.may_open && self.is_future(&offline) => {
                 self.open_future_again(partition, offline)?;
             }
-            Some(offline) => return self.open_again(partition, offline, config.clone()),
+            Some(offline) => {
+                return self
+                    .open_again(partition, offline, config.clone())
+                    .map(Sought::Open);
+            }
             None => {}
         }
         self.put_aside_holder_of(name)?;
@@ -82,7 +115,7 @@ impl LogManager {
             if home == Some(directory) {
                 let log = self.finish_swap(partition)?;
                 log.set_config(config.clone());
-                return Ok(log);
+                return Ok(Sought::Open(log));
             }
             // What it was to be a copy of is not here. It may only be offline: then so is the replica.
             self.home_for(home)?;
@@ -97,16 +130,8 @@ impl LogManager {
             self.drop_future(partition)?;
         }
         self.refuse_what_vanished(partition, name, home)?;
-        if let Some(log) = self.take_back(partition, name, home, config)? {
-            return Ok(log);
-        }
-
-        // A wish does not make up for a directory that may come back with the log.
-        let directory = self.home_for(home)?;
-        let wished = self.wishes.take(name).and_then(|id| self.online(id));
-        let directory = wished.unwrap_or(directory);
-        self.make(partition, name.clone(), directory, config.clone())
-            .inspect_err(|error| self.directories[directory].health().note(error))
+        let taken_back = self.take_back(partition, name, home, config)?;
+        Ok(taken_back.map_or(Sought::Absent, Sought::Open))
     }
 
     /// Whether what did not open is a future log that has no current one.
@@ -171,51 +196,6 @@ impl LogManager {
         })
     }
 
-    /// Makes the log's directory and opens it. The caller holds the lock on its name.
-    fn make(
-        &self,
-        partition: TopicPartition,
-        name: PartitionName,
-        directory: usize,
-        config: LogConfig,
-    ) -> Result<Arc<Log>, StorageError> {
-        let home = &self.directories[directory];
-        if home.is_given_up(&name) {
-            self.checkpoint_directory(directory)?;
-        }
-        let dir = home.partition_dir(&name);
-        self.free_place(directory, &name)?;
-        // Made under another name first: a partition's directory without its topic id never exists.
-        let new = suffixed_dir(home.path(), &name, Suffix::New);
-        fs::create_dir(&new).map_err(StorageError::io("create", &new))?;
-        let made = partition_metadata::store(&new, partition.topic_id)
-            .map_err(StorageError::io("write the metadata of", &new))
-            .and_then(|()| fs::rename(&new, &dir).map_err(StorageError::io("name", &dir)));
-        if let Err(error) = made {
-            // The next start removes it otherwise.
-            let _ = fs::remove_dir_all(&new);
-            return Err(error);
-        }
-        let opened = home
-            .sync()
-            .and_then(|()| Log::open(&dir, config, options(None, None)));
-        match opened {
-            Ok((log, _)) => self.host(partition, log, name, directory),
-            Err(error) => {
-                // The directory is there and says whose it is; only its log does not open yet.
-                let offline = Offline {
-                    name,
-                    directory,
-                    dir,
-                    reason: error.to_string(),
-                    may_open: true,
-                };
-                self.replicas.write().offline.insert(partition, offline);
-                Err(error)
-            }
-        }
-    }
-
     /// Puts aside what has the partition's name in a directory where no replica that is known here lies. The
     /// caller holds the lock on the name.
     pub(super) fn free_place(&self, directory: usize, name: &PartitionName) -> Result<(), StorageError> {
@@ -263,7 +243,10 @@ impl LogManager {
             return Err(StorageError::Failed { path: dir, reason });
         }
         let offsets = home.offline_offsets(&offline.name);
-        let opened = Log::open(&dir, config, options(offsets.recovery_point, offsets.log_start));
+        // What has failed may be the sync of its name.
+        let opened = home
+            .sync()
+            .and_then(|()| Log::open(&dir, config, options(offsets.recovery_point, offsets.log_start)));
         let (log, report) = match opened {
             Ok(opened) => opened,
             Err(error) if error.is_exhaustion() => return Err(error),
@@ -301,7 +284,7 @@ impl LogManager {
         Ok(log)
     }
 
-    fn host(
+    pub(super) fn host(
         &self,
         partition: TopicPartition,
         log: Log,
@@ -360,7 +343,7 @@ impl LogManager {
 }
 
 /// How a log is opened that nobody has closed properly.
-fn options(recovery_point: Option<Offset>, log_start: Option<Offset>) -> OpenOptions {
+pub(super) fn options(recovery_point: Option<Offset>, log_start: Option<Offset>) -> OpenOptions {
     OpenOptions {
         recovery_point,
         log_start_offset: log_start.unwrap_or(Offset::ZERO),

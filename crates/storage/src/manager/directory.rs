@@ -32,7 +32,7 @@ use crate::{
     error::StorageError,
     health::{Bell, DirectoryHealth},
     meta_properties::{self, MetaProperties},
-    partition_metadata,
+    partition_metadata, syncfs,
 };
 
 const LOCK_FILE: &str = ".lock";
@@ -50,6 +50,8 @@ pub(super) struct DataDirectory {
     _lock: File,
     /// The directory itself, held open: another one in its place has another inode.
     itself: File,
+    /// See [`syncfs::is_dependable`].
+    has_syncfs: bool,
     health: Arc<DirectoryHealth>,
     checkpoints: Mutex<Checkpoints>,
     /// The broker epoch that the directory says it was last used under.
@@ -208,12 +210,14 @@ impl DataDirectory {
             node_id,
             directory_id: DirectoryId::random(),
         });
+        let itself = File::open(path).map_err(StorageError::io("open", path))?;
         Ok(Self {
             path: path.to_owned(),
             identity: Mutex::new(identity),
             new,
             _lock: lock,
-            itself: File::open(path).map_err(StorageError::io("open", path))?,
+            has_syncfs: syncfs::is_dependable(&itself),
+            itself,
             health: Arc::new(DirectoryHealth::new(path, Arc::clone(bell))),
             checkpoints: Mutex::default(),
             epoch: Mutex::default(),
@@ -310,6 +314,10 @@ impl DataDirectory {
 
     pub(super) fn health(&self) -> &Arc<DirectoryHealth> {
         &self.health
+    }
+
+    pub(super) fn has_syncfs(&self) -> bool {
+        self.has_syncfs
     }
 
     pub(super) fn is_offline(&self) -> bool {

@@ -44,6 +44,10 @@ impl Wishes {
         self.0.lock().remove(name)
     }
 
+    pub(super) fn has(&self, name: &PartitionName) -> bool {
+        self.0.lock().contains_key(name)
+    }
+
     fn remember(&self, name: PartitionName, directory: DirectoryId) {
         let mut wishes = self.0.lock();
         if wishes.len() < WISHES_MAX || wishes.contains_key(&name) {

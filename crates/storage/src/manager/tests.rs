@@ -27,6 +27,7 @@ mod directories;
 mod losses;
 mod model;
 mod moving;
+mod new_logs;
 mod restart;
 mod retry;
 mod upkeep;

@@ -1,0 +1,46 @@
+//! The logs of many new replicas are created together, before each gets its role.
+
+use std::{collections::HashMap, sync::Arc};
+
+use metadata::ClusterImage;
+use protocol::{DirectoryId, TopicId, TopicPartition};
+use storage::{LogConfig, NewLog};
+
+use super::super::ReplicaManager;
+
+/// Logs that one disk thread creates at a time: a few tenths of a second, in which the others serve clients.
+pub(super) const BATCH: usize = 1024;
+
+impl ReplicaManager {
+    /// Whether the broker has neither a replica nor a log of the partition.
+    pub(super) fn is_new(&self, tp: TopicPartition) -> bool {
+        self.shared.logs.directory_of(tp).is_none() && !self.partitions.read().contains_key(&tp)
+    }
+
+    /// [`storage::LogManager::create_ahead`] for those whose directories the metadata names.
+    pub(super) async fn create_ahead(
+        &self,
+        partitions: &[TopicPartition],
+        image: &ClusterImage,
+        configs: &HashMap<TopicId, LogConfig>,
+    ) {
+        let mut by_directory = HashMap::<DirectoryId, Vec<NewLog>>::new();
+        for &partition in partitions {
+            if let Some((topic, record)) = self.wanted(image, partition)
+                && let Some(home) = record.directory_of(self.shared.broker)
+            {
+                by_directory.entry(home).or_default().push(NewLog {
+                    partition,
+                    topic: topic.name.clone(),
+                    config: configs[&partition.topic_id].clone(),
+                });
+            }
+        }
+        let created = by_directory.into_iter().map(|(home, new)| {
+            let logs = Arc::clone(&self.shared.logs);
+            self.shared.run_for_metadata(move || logs.create_ahead(home, new))
+        });
+        // That the disk threads have ended is told for each replica next.
+        futures::future::join_all(created).await;
+    }
+}

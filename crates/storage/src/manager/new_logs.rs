@@ -1,0 +1,187 @@
+//! Making the directories of new logs: one with three fsyncs, or many with two syncs for all.
+//!
+//! Either way a directory is made under another name, gets its partition's name once its topic id is durable, and has its log
+//! opened once that name is durable. So no partition's directory is ever without its id, and no checkpoint names one that a
+//! power loss could take back. What a crash leaves under the other name, the next start removes.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use protocol::{DirectoryId, TopicName, TopicPartition};
+
+use super::{
+    LogManager, Offline,
+    create::{Sought, options},
+    names::{Suffix, suffixed_dir},
+};
+use crate::{
+    checkpoint::PartitionName, disk, error::StorageError, log::Log, log_config::LogConfig, partition_metadata,
+};
+
+/// Fewer logs than this are not worth a `syncfs`, which also waits for all that others have written to the file system.
+pub(super) const FEWEST_TOGETHER: usize = 128;
+
+/// A replica that the metadata has given to this broker.
+#[derive(Clone, Debug)]
+pub struct NewLog {
+    /// Its identity.
+    pub partition: TopicPartition,
+    /// The topic's name.
+    pub topic: TopicName,
+    /// Its settings.
+    pub config: LogConfig,
+}
+
+impl NewLog {
+    fn name(&self) -> PartitionName {
+        (self.topic.clone(), self.partition.partition)
+    }
+}
+
+/// A directory that does not have its partition's name yet, and goes unless it gets it.
+struct Unnamed(Option<PathBuf>);
+
+impl Unnamed {
+    fn path(&self) -> &Path {
+        self.0.as_deref().expect("taken only by what consumes it")
+    }
+
+    fn rename(mut self, to: &Path) -> Result<(), StorageError> {
+        disk::rename_dir(self.path(), to)?;
+        self.0 = None;
+        Ok(())
+    }
+}
+
+impl Drop for Unnamed {
+    fn drop(&mut self) {
+        if let Some(path) = &self.0 {
+            // The next start removes it otherwise.
+            let _ = fs::remove_dir_all(path);
+        }
+    }
+}
+
+impl LogManager {
+    /// Creates many logs in the directory `home` ahead of [`LogManager::create`], which is still to be called for each: it then
+    /// finds the log, or does what was left undone here and tells the error. That is everything where they are few, or where the
+    /// kernel or the file system has no dependable `syncfs`.
+    pub fn create_ahead(&self, home: DirectoryId, logs: Vec<NewLog>) {
+        let directory = self.online(home).filter(|&at| self.directories[at].has_syncfs());
+        if let Some(directory) = directory
+            && logs.len() >= FEWEST_TOGETHER
+            && let Err(error) = self.create_together(directory, logs)
+        {
+            tracing::warn!(%error, "new logs are created one by one");
+        }
+    }
+
+    pub(super) fn create_together(
+        &self,
+        directory: usize,
+        mut logs: Vec<NewLog>,
+    ) -> Result<(), StorageError> {
+        // Whoever locks several names does so in their order.
+        logs.sort_by_cached_key(NewLog::name);
+        logs.dedup_by_key(|log| log.name());
+        let _held: Vec<_> = logs.iter().map(|log| self.names.lock(&log.name())).collect();
+        let home = &self.directories[directory];
+        // `syncfs` tells of what has failed since its descriptor was opened.
+        let file_system = disk::open(home.path())?;
+        let mut unnamed = Vec::with_capacity(logs.len());
+        for log in logs {
+            if self.is_new_in(directory, &log) {
+                let dir = self.begin_directory(directory, &log.name())?;
+                partition_metadata::store_unsynced(dir.path(), log.partition.topic_id)?;
+                unnamed.push((log, dir));
+            }
+        }
+        disk::sync_file_system(&file_system, home.path())?;
+
+        let mut named = Vec::with_capacity(unnamed.len());
+        let renamed = unnamed.into_iter().try_for_each(|(log, dir)| {
+            dir.rename(&home.partition_dir(&log.name()))?;
+            named.push(log);
+            Ok(())
+        });
+        if let Err(error) = home.sync() {
+            for log in &named {
+                self.leave_unopened(directory, log, &error);
+            }
+            return Err(error);
+        }
+        let opened = named.iter().map(|log| self.open_new(directory, log).map(drop));
+        // All of them, whatever becomes of one.
+        opened.fold(renamed, Result::and)
+    }
+
+    /// Whether there is nothing of the replica here, and it belongs into `directory`. What is known under its id is not looked at:
+    /// whoever calls [`LogManager::create`] may first want it gone.
+    fn is_new_in(&self, directory: usize, log: &NewLog) -> bool {
+        let name = log.name();
+        let is_known = {
+            let replicas = self.replicas.read();
+            replicas.has_current(log.partition) || replicas.futures.contains_key(&log.partition)
+        };
+        if is_known || self.wishes.has(&name) {
+            return false;
+        }
+        let home = Some(self.directories[directory].id());
+        matches!(
+            self.seek(log.partition, &name, home, &log.config),
+            Ok(Sought::Absent)
+        )
+    }
+
+    /// Makes one log's directory and opens it. The caller holds the lock on its name.
+    pub(super) fn make(&self, directory: usize, log: &NewLog) -> Result<Arc<Log>, StorageError> {
+        let (home, name) = (&self.directories[directory], log.name());
+        let make_directory = || {
+            let dir = self.begin_directory(directory, &name)?;
+            partition_metadata::store(dir.path(), log.partition.topic_id)
+                .map_err(StorageError::io("write the metadata of", dir.path()))?;
+            dir.rename(&home.partition_dir(&name))
+        };
+        make_directory().inspect_err(|error| home.health().note(error))?;
+        home.sync()
+            .inspect_err(|error| self.leave_unopened(directory, log, error))?;
+        self.open_new(directory, log)
+    }
+
+    /// Frees the partition's name, and makes an empty directory that is to get it.
+    fn begin_directory(&self, directory: usize, name: &PartitionName) -> Result<Unnamed, StorageError> {
+        let home = &self.directories[directory];
+        if home.is_given_up(name) {
+            self.checkpoint_directory(directory)?;
+        }
+        self.free_place(directory, name)?;
+        let path = suffixed_dir(home.path(), name, Suffix::New);
+        disk::create_dir(&path)?;
+        Ok(Unnamed(Some(path)))
+    }
+
+    fn open_new(&self, directory: usize, log: &NewLog) -> Result<Arc<Log>, StorageError> {
+        let name = log.name();
+        let dir = self.directories[directory].partition_dir(&name);
+        let (opened, _) = Log::open(&dir, log.config.clone(), options(None, None))
+            .inspect_err(|error| self.leave_unopened(directory, log, error))?;
+        self.host(log.partition, opened, name, directory)
+    }
+
+    /// The directory is there and says whose it is; only its log does not open yet.
+    fn leave_unopened(&self, directory: usize, log: &NewLog, error: &StorageError) {
+        let (home, name) = (&self.directories[directory], log.name());
+        let offline = Offline {
+            dir: home.partition_dir(&name),
+            name,
+            directory,
+            reason: error.to_string(),
+            may_open: true,
+        };
+        self.replicas.write().offline.insert(log.partition, offline);
+        home.health().note(error);
+    }
+}
