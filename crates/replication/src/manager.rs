@@ -59,8 +59,7 @@ pub struct ReplicaManager {
     partitions: RwLock<HashMap<TopicPartition, Hosted>>,
     /// One image is applied at a time.
     applying: tokio::sync::Mutex<reconcile::Applied>,
-    /// High watermarks as they were last noted.
-    noted: Mutex<HashMap<TopicPartition, Offset>>,
+    /// High watermarks are being written to the hint store.
     noting: AtomicBool,
     /// Replicas whose directories the controller is being told of.
     telling: Mutex<HashSet<TopicPartition>>,
@@ -101,7 +100,6 @@ impl ReplicaManager {
             hints: config.hints.map(Arc::new),
             partitions: RwLock::default(),
             applying: tokio::sync::Mutex::default(),
-            noted: Mutex::default(),
             noting: AtomicBool::new(false),
             telling: Mutex::default(),
             moves: moves::Moves::new(directories),

@@ -41,6 +41,7 @@ pub use read::{EpochEnd, FetchRead, FetchedRecords, Isolation};
 pub(crate) use replicate::append_following;
 pub(crate) use role::Standing;
 pub use room::NoRoom;
+pub(crate) use status::ReplicaCounts;
 pub use status::{PartitionOffsets, PartitionStatus, ReplicaRole};
 pub(crate) use tail::TailBudget;
 pub use traffic::{Traffic, TrafficCounts};
@@ -91,6 +92,8 @@ struct Core {
     /// Whether the disk takes what is written.
     room: Room,
     copying: Copying,
+    /// The high watermark that the hint store was given last; without a hint a replica begins no higher than with one of zero.
+    hinted: Offset,
 }
 
 /// Whether a replica's disk has room, as far as the last attempts tell.
@@ -267,6 +270,7 @@ impl Partition {
                 tail: Tail::new(&shared.tails),
                 room: Room::default(),
                 copying: Copying::default(),
+                hinted: remembered.unwrap_or(Offset::ZERO),
             }),
             listeners: Arc::default(),
             traffic: Traffic::default(),

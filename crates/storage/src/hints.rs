@@ -69,13 +69,12 @@ impl HintStore {
         Ok(offset.filter(|&offset| offset >= 0).map(Offset))
     }
 
-    /// Notes high watermarks, all together.
+    /// Notes high watermarks. One by one: until a batch ends, sled keeps a copy of a page for each of its keys.
     pub fn set(&self, hints: impl IntoIterator<Item = (TopicPartition, Offset)>) -> Result<(), HintError> {
-        let mut batch = sled::Batch::default();
         for (partition, offset) in hints {
-            batch.insert(&key(partition)[..], &offset.0.to_be_bytes());
+            self.db.insert(key(partition), &offset.0.to_be_bytes())?;
         }
-        Ok(self.db.apply_batch(batch)?)
+        Ok(())
     }
 
     /// Forgets a partition that is deleted.

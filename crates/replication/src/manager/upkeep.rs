@@ -11,7 +11,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::{Hosted, ReplicaManager};
-use crate::{Partition, ReplicaRole, metric_names, sweep::TICK};
+use crate::{metric_names, partition::ReplicaCounts, sweep::TICK};
 
 /// High watermarks are noted every so many ticks.
 const TICKS_PER_NOTE: u32 = 10;
@@ -55,7 +55,7 @@ pub(super) async fn keep_up(
         };
         manager.tick(&mut round);
         if tick.is_multiple_of(TICKS_PER_NOTE) {
-            manager.report(&manager.partitions());
+            manager.report();
             manager.note_high_watermarks();
             manager.shared.changes.tell_unsaid();
         }
@@ -81,44 +81,31 @@ impl ReplicaManager {
         }
     }
 
-    fn report(&self, partitions: &[Arc<Partition>]) {
-        let offline = {
-            let hosted = self.partitions.read();
-            hosted
-                .values()
-                .filter(|hosted| matches!(hosted, Hosted::Offline))
-                .count()
-        };
-        let mut counts = [0_usize; 5];
-        counts[4] = offline;
-        for partition in partitions {
-            let status = partition.status();
-            counts[0] += usize::from(status.role == ReplicaRole::Leader);
-            counts[1] += usize::from(status.under_replicated);
-            counts[2] += usize::from(status.under_min_isr);
-            counts[3] += usize::from(status.at_min_isr);
-            counts[4] += usize::from(status.role == ReplicaRole::Offline);
+    fn report(&self) {
+        let mut counts = ReplicaCounts::default();
+        let partitions = self.partitions.read();
+        for hosted in partitions.values() {
+            match hosted {
+                Hosted::Online(partition) => partition.count_in(&mut counts),
+                Hosted::Offline => counts.offline += 1,
+            }
         }
-        let [leading, under_replicated, under_min_isr, at_min_isr, offline_all] = counts;
-        metrics::gauge!(metric_names::PARTITION_COUNT).set((partitions.len() + offline) as f64);
-        metrics::gauge!(metric_names::LEADER_COUNT).set(leading as f64);
-        metrics::gauge!(metric_names::UNDER_REPLICATED).set(under_replicated as f64);
-        metrics::gauge!(metric_names::UNDER_MIN_ISR).set(under_min_isr as f64);
-        metrics::gauge!(metric_names::AT_MIN_ISR).set(at_min_isr as f64);
-        metrics::gauge!(metric_names::OFFLINE_REPLICAS).set(offline_all as f64);
+        metrics::gauge!(metric_names::PARTITION_COUNT).set(partitions.len() as f64);
+        metrics::gauge!(metric_names::LEADER_COUNT).set(counts.leading as f64);
+        metrics::gauge!(metric_names::UNDER_REPLICATED).set(counts.under_replicated as f64);
+        metrics::gauge!(metric_names::UNDER_MIN_ISR).set(counts.under_min_isr as f64);
+        metrics::gauge!(metric_names::AT_MIN_ISR).set(counts.at_min_isr as f64);
+        metrics::gauge!(metric_names::OFFLINE_REPLICAS).set(counts.offline as f64);
     }
 
     /// High watermarks that differ from what was last noted.
     pub(super) fn hint_changes(&self) -> Vec<(TopicPartition, Offset)> {
-        let mut noted = self.noted.lock();
-        let mut changes = Vec::new();
-        for partition in self.partitions() {
-            let high_watermark = partition.offsets().high_watermark;
-            if noted.insert(partition.tp(), high_watermark) != Some(high_watermark) {
-                changes.push((partition.tp(), high_watermark));
-            }
-        }
-        changes
+        let partitions = self.partitions.read();
+        let changed = partitions.iter().filter_map(|(&tp, hosted)| match hosted {
+            Hosted::Online(partition) => Some((tp, partition.take_hint()?)),
+            Hosted::Offline => None,
+        });
+        changed.collect()
     }
 
     /// Notes what has changed, on a disk thread; a store that is still busy is left alone.

@@ -2,7 +2,7 @@
 
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicName, TopicPartition};
 
-use super::Partition;
+use super::{Core, Partition};
 use crate::Role;
 
 /// The offsets of a replica, as of one moment.
@@ -60,7 +60,44 @@ pub struct PartitionStatus {
     pub size_bytes: u64,
 }
 
+/// How many replicas are in the states that a broker has gauges for.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ReplicaCounts {
+    pub(crate) leading: usize,
+    pub(crate) under_replicated: usize,
+    pub(crate) under_min_isr: usize,
+    pub(crate) at_min_isr: usize,
+    pub(crate) offline: usize,
+}
+
+impl Core {
+    fn count_in(&self, counts: &mut ReplicaCounts) {
+        counts.offline += usize::from(matches!(self.state.role(), Role::Failed));
+        let Ok(leader) = self.state.leader() else {
+            return;
+        };
+        let isr = leader.isr().committed();
+        let is_missing = |id: &BrokerId| !self.copying.adding.contains(id) && !isr.contains(id);
+        counts.leading += 1;
+        counts.under_replicated += usize::from(leader.replicas().iter().any(is_missing));
+        counts.under_min_isr += usize::from(leader.is_under_min_isr());
+        counts.at_min_isr += usize::from(isr.len() == leader.effective_min_isr());
+    }
+}
+
 impl Partition {
+    /// Adds the replica to `counts`. Unlike [`Partition::status`] it does not look at the log, and allocates nothing.
+    pub(crate) fn count_in(&self, counts: &mut ReplicaCounts) {
+        self.core.lock().count_in(counts);
+    }
+
+    /// The high watermark, unless it is the one that was taken last.
+    pub(crate) fn take_hint(&self) -> Option<Offset> {
+        let mut core = self.core.lock();
+        let high_watermark = core.state.high_watermark();
+        (std::mem::replace(&mut core.hinted, high_watermark) != high_watermark).then_some(high_watermark)
+    }
+
     /// The replica's offsets.
     pub fn offsets(&self) -> PartitionOffsets {
         let core = self.core.lock();
@@ -89,6 +126,8 @@ impl Partition {
     pub fn status(&self) -> PartitionStatus {
         let offsets = self.offsets();
         let core = self.core.lock();
+        let mut counts = ReplicaCounts::default();
+        core.count_in(&mut counts);
         let mut status = PartitionStatus {
             tp: self.tp,
             topic: self.topic.clone(),
@@ -103,19 +142,15 @@ impl Partition {
             leader_epoch: core.state.leader_epoch(),
             replicas: Vec::new(),
             isr: Vec::new(),
-            under_replicated: false,
-            under_min_isr: false,
-            at_min_isr: false,
+            under_replicated: counts.under_replicated > 0,
+            under_min_isr: counts.under_min_isr > 0,
+            at_min_isr: counts.at_min_isr > 0,
             offsets,
             size_bytes: self.log.load().size_bytes(),
         };
         if let Ok(leader) = core.state.leader() {
             status.replicas = leader.replicas().to_vec();
             status.isr = leader.isr().committed().to_vec();
-            let is_missing = |id: &BrokerId| !core.copying.adding.contains(id) && !status.isr.contains(id);
-            status.under_replicated = status.replicas.iter().any(is_missing);
-            status.under_min_isr = leader.is_under_min_isr();
-            status.at_min_isr = status.isr.len() == leader.effective_min_isr();
         }
         status
     }
