@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Many partitions on three brokers: creation, idle cost, and the start after all were killed.
+"""Many partitions on a few brokers: creation, idle cost, and the start after all were killed.
 
-    bench/partitions.py [--partitions 100000] [--replicas 1] [--ottla target/release/ottla] [--load target/release/load]
+    bench/partitions.py [--partitions 100000] [--replicas 1] [--brokers 3] [--ottla target/release/ottla] [--load target/release/load]
 
-A broker needs 2.3 file descriptors for each replica (ulimit -Hn).
+A broker needs 2.3 file descriptors for each replica (ulimit -Hn): where it may have too few, take more brokers.
 """
 
 import argparse
@@ -30,7 +30,7 @@ def stat(pid: int) -> tuple[float, float]:
 
 
 def await_ready(cluster: Ottla) -> None:
-    waiting, deadline = list(range(BROKERS)), time.monotonic() + PATIENCE
+    waiting, deadline = list(range(cluster.brokers)), time.monotonic() + PATIENCE
     while waiting:
         cluster.check()
         if time.monotonic() > deadline:
@@ -53,14 +53,14 @@ def idle(cluster: Ottla) -> None:
     before = sum(stat(node.pid)[0] for node in cluster.nodes["brokers"])
     time.sleep(IDLE_SECONDS)
     seconds, resident = zip(*(stat(node.pid) for node in cluster.nodes["brokers"]))
-    print(f"an idle broker: {max(resident):.0f} MB, {(sum(seconds) - before) / BROKERS / IDLE_SECONDS:.1%} of a core", flush=True)
+    print(f"an idle broker: {max(resident):.0f} MB, {(sum(seconds) - before) / cluster.brokers / IDLE_SECONDS:.1%} of a core", flush=True)
 
 
 def restart(cluster: Ottla) -> None:
     for node in cluster.nodes["brokers"]:
         node.kill()
     began = time.monotonic()
-    for broker in range(BROKERS):
+    for broker in range(cluster.brokers):
         cluster.restart(broker + 1)
     await_ready(cluster)
     print(f"ready {time.monotonic() - began:.1f} s after kill -9 of all", flush=True)
@@ -70,12 +70,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--partitions", type=int, default=100_000)
     parser.add_argument("--replicas", type=int, default=1)
+    parser.add_argument("--brokers", type=int, default=BROKERS)
     parser.add_argument("--ottla", type=Path, default=ROOT / "target/release/ottla")
     parser.add_argument("--load", type=Path, default=ROOT / "target/release/load")
     parser.add_argument("--base-port", type=int, default=15092)
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="ottla-partitions-") as folder:
-        cluster = Ottla(folder, arguments.base_port, {}, arguments.ottla)
+        cluster = Ottla(folder, arguments.base_port, {}, arguments.ottla, arguments.brokers)
         try:
             cluster.start()
             await_ready(cluster)

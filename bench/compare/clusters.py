@@ -20,28 +20,31 @@ JAVA = (
 
 
 class Cluster:
-    """Three controllers and three brokers, each a process, in a folder of its own."""
+    """Three controllers and the brokers, each a process, in a folder of its own."""
 
     name = ""
 
-    def __init__(self, folder, base_port, properties):
+    def __init__(self, folder, base_port, properties, brokers=BROKERS):
         """`properties` are added to every node's."""
         self.folder = Path(folder)
         self.base_port = base_port
         self.properties = properties
+        self.brokers = brokers
+        stride = max(10, self.brokers)
+        self.internal_port, self.controller_port = base_port + stride, base_port + 2 * stride
         self.nodes = {"brokers": [], "controllers": []}
-        self.bootstrap = ",".join(f"127.0.0.1:{base_port + i}" for i in range(BROKERS))
+        self.bootstrap = ",".join(f"127.0.0.1:{base_port + i}" for i in range(self.brokers))
 
     def ports(self):
-        yield from range(self.base_port, self.base_port + BROKERS)
-        yield from range(self.base_port + 10, self.base_port + 10 + BROKERS)
-        yield from range(self.base_port + 20, self.base_port + 20 + CONTROLLERS)
+        yield from range(self.base_port, self.base_port + self.brokers)
+        yield from range(self.internal_port, self.internal_port + self.brokers)
+        yield from range(self.controller_port, self.controller_port + CONTROLLERS)
 
     def configure(self):
         """Writes every node's file; returns (role, name, path) of each."""
         for folder in ("config", "logs", "data"):
             (self.folder / folder).mkdir(parents=True, exist_ok=True)
-        voters = ",".join(f"{101 + i}@127.0.0.1:{self.base_port + 20 + i}" for i in range(CONTROLLERS))
+        voters = ",".join(f"{101 + i}@127.0.0.1:{self.controller_port + i}" for i in range(CONTROLLERS))
         common = {
             "controller.quorum.voters": voters,
             "controller.listener.names": "CONTROLLER",
@@ -54,12 +57,12 @@ class Cluster:
             keys = {
                 "process.roles": "controller",
                 "node.id": 101 + i,
-                "listeners": f"CONTROLLER://127.0.0.1:{self.base_port + 20 + i}",
+                "listeners": f"CONTROLLER://127.0.0.1:{self.controller_port + i}",
             }
             nodes.append(("controllers", f"controller-{101 + i}", keys))
-        for i in range(BROKERS):
+        for i in range(self.brokers):
             listeners = (
-                f"PLAINTEXT://127.0.0.1:{self.base_port + i},INTERNAL://127.0.0.1:{self.base_port + 10 + i}"
+                f"PLAINTEXT://127.0.0.1:{self.base_port + i},INTERNAL://127.0.0.1:{self.internal_port + i}"
             )
             keys = {
                 "process.roles": "broker",
@@ -130,8 +133,8 @@ class Ottla(Cluster):
 
     name = "ottla"
 
-    def __init__(self, folder, base_port, properties, program):
-        super().__init__(folder, base_port, properties)
+    def __init__(self, folder, base_port, properties, program, brokers=BROKERS):
+        super().__init__(folder, base_port, properties, brokers)
         self.program = program
 
     def format(self, files):
