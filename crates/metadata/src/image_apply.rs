@@ -145,12 +145,22 @@ impl ClusterImage {
         epoch: LeaderEpoch,
         entry: Option<&MetadataEntry>,
     ) -> Result<Folded, ApplyError> {
+        self.clone().into_folded(offset, epoch, entry)
+    }
+
+    /// [`Self::fold`] for who needs the older image no more: what no other image shares is changed in place, and not copied.
+    pub fn into_folded(
+        self,
+        offset: Offset,
+        epoch: LeaderEpoch,
+        entry: Option<&MetadataEntry>,
+    ) -> Result<Folded, ApplyError> {
         let damaged = |what| ApplyError::Damaged { offset, what };
         if let Some(last) = self.offset.filter(|&last| offset <= last) {
             return Err(damaged(format!("the image already holds offset {last}")));
         }
         let mut folded = Folded {
-            image: self.clone(),
+            image: self,
             contradictions: Vec::new(),
         };
         let next = &mut folded.image;
@@ -169,7 +179,7 @@ impl ClusterImage {
             next.claim = claim;
             // The controller that began this transaction can no longer end it.
             next.pending = None;
-        } else if claim != self.claim || !self.is_followed_by(entry.sequence) {
+        } else if claim != next.claim || !next.is_followed_by(entry.sequence) {
             return Ok(folded);
         }
         next.claim_sequence = entry.sequence;

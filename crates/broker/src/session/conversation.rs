@@ -114,6 +114,16 @@ impl Memory {
         self.notes.latest().filter(|_| is_open)
     }
 
+    /// While a process catches up, the image itself, so that it is changed in place: nobody has seen it, and where an entry
+    /// cannot be folded the next session asks for all again. An image that was shown must outlast that.
+    fn image_to_change(&mut self) -> ClusterImage {
+        if self.is_trusted {
+            self.image.clone()
+        } else {
+            std::mem::take(&mut self.image)
+        }
+    }
+
     /// Whether the quorum is known to be the one that this broker has followed so far.
     pub(super) fn is_trusted(&self) -> bool {
         self.is_trusted || self.notes.latest().is_none()
@@ -279,11 +289,9 @@ impl<'a> Conversation<'a> {
             let entry = committed
                 .decoded()
                 .map_err(|error| SessionEnd::Broken(format!("metadata entry {offset}: {error}")))?;
-            self.memory.image = self
-                .memory
-                .image
-                .apply(offset, LeaderEpoch(committed.epoch), entry.as_ref())
-                .map_err(|error| SessionEnd::Refused(error.into()))?;
+            let older = self.memory.image_to_change();
+            let folded = older.into_folded(offset, LeaderEpoch(committed.epoch), entry.as_ref());
+            self.memory.image = folded.map_err(|error| SessionEnd::Refused(error.into()))?.image;
         }
         self.image_step()
     }
@@ -312,7 +320,8 @@ impl<'a> Conversation<'a> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::grpc::v1::{CommittedEntry, KafkaError, NotActive};
+    use prost::Message as _;
+    use protocol::grpc::v1::{CommittedEntry, KafkaError, MetadataEntry, NotActive};
 
     use super::*;
 
@@ -429,6 +438,28 @@ mod tests {
         let end = session.on_message(message(1, entries([1])));
         assert!(matches!(end, Err(SessionEnd::Broken(_))), "{end:?}");
         assert_eq!(memory.image.offset, None);
+    }
+
+    #[test]
+    fn an_image_that_was_shown_outlasts_an_entry_that_cannot_be_folded() {
+        let of_a_newer_version = MetadataEntry {
+            format_version: u32::MAX,
+            ..MetadataEntry::default()
+        };
+        for (catch_up_to, kept) in [(1, Some(Offset(1))), (5, None)] {
+            let mut memory = Memory::default();
+            let mut session = Conversation::new(&mut memory);
+            assert!(session.on_message(message(1, registered(catch_up_to))).is_ok());
+            assert!(session.on_message(message(1, entries(0..2))).is_ok());
+            let entries = vec![CommittedEntry {
+                offset: 2,
+                epoch: 1,
+                entry: Some(of_a_newer_version.encode_to_vec().into()),
+            }];
+            let end = session.on_message(message(1, Message::Entries(CommittedEntries { entries })));
+            assert!(matches!(end, Err(SessionEnd::Refused(_))), "{end:?}");
+            assert_eq!(memory.image.offset, kept);
+        }
     }
 
     #[test]

@@ -99,6 +99,9 @@ impl LogManager {
                 unnamed.push((log, dir));
             }
         }
+        if unnamed.is_empty() {
+            return Ok(());
+        }
         disk::sync_file_system(&file_system, home.path())?;
 
         let mut named = Vec::with_capacity(unnamed.len());
