@@ -80,7 +80,8 @@ class Nodes:
 
 def _runs(pid):
     try:
-        # A process that nobody waited for is gone too.
-        return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0] != "Z"
+        # A process that nobody waited for is gone too, but only with its last thread: that one may hold its ports.
+        state = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0]
+        return state != "Z" or len(os.listdir(f"/proc/{pid}/task")) > 1
     except (FileNotFoundError, ProcessLookupError):
         return False

@@ -15,13 +15,15 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from disks import Disks
 from nodes import NAMES, Nodes
 
-PARTITIONS = 3
+# So many of "wide" that a broker creates them together, with syncs for all.
+PARTITIONS = {"synced": 3, "wide": 128, "control": 3}
 # Kafka's own default: nothing is ever forced to the disk.
 KAFKAS_FLUSH_MESSAGES = "9223372036854775807"
-# Elections from outside the ISR are allowed on both: where a log has lost its end, what is left of it shall
-# be seen. The topic that is synced never needs it.
+# Elections from outside the ISR are allowed on all: where a log has lost its end, what is left of it shall
+# be seen. The topics that are synced never need it.
 TOPICS = {
     "synced": {"unclean.leader.election.enable": "true"},
+    "wide": {"unclean.leader.election.enable": "true"},
     "control": {"unclean.leader.election.enable": "true", "flush.messages": KAFKAS_FLUSH_MESSAGES},
 }
 PATIENCE = 60.0
@@ -45,7 +47,7 @@ class Writer:
                 "log_level": 2,
             }
         )
-        self._thread = threading.Thread(target=self._write)
+        self._thread = threading.Thread(target=self._write, daemon=True)
         self._thread.start()
 
     def stop(self):
@@ -60,7 +62,7 @@ class Writer:
         number = 0
         while not self._stop.is_set():
             if len(self._producer) < 200:
-                partition = number % PARTITIONS
+                partition = number % PARTITIONS[self._topic]
                 value = f"{self._topic} {self._stamp} {number} {'x' * (number % 300)}".encode()
                 self._producer.produce(self._topic, value, partition=partition, on_delivery=self._note)
                 number += 1
@@ -85,7 +87,7 @@ def read_back(bootstrap, topic):
         }
     )
     found = {}
-    left = set(range(PARTITIONS))
+    left = set(range(PARTITIONS[topic]))
     consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in left])
     deadline = time.monotonic() + PATIENCE
     while left:
@@ -103,7 +105,7 @@ def read_back(bootstrap, topic):
 
 def create_topics(bootstrap):
     admin = AdminClient({"bootstrap.servers": bootstrap})
-    topics = [NewTopic(name, PARTITIONS, 3, config=config) for name, config in TOPICS.items()]
+    topics = [NewTopic(name, PARTITIONS[name], 3, config=config) for name, config in TOPICS.items()]
     for created in admin.create_topics(topics, operation_timeout=PATIENCE).values():
         created.result(PATIENCE)
 
@@ -193,8 +195,8 @@ def main():
             # Nothing is removed from a file system that is still mounted.
             if str(folder) not in Path("/proc/self/mounts").read_text():
                 shutil.rmtree(folder)
-        if lost["synced"]:
-            print(f"{file_system}: {lost['synced']} acknowledged records were LOST")
+        if acknowledged := lost["synced"] + lost["wide"]:
+            print(f"{file_system}: {acknowledged} acknowledged records were LOST")
             verdict = 1
         if not lost["control"]:
             print(f"{file_system}: the control lost nothing: this test would not notice a missing sync")

@@ -5,7 +5,7 @@
 #
 # Three controllers and three brokers, each with a file system of its own on a loop device. While producers
 # write, all disks are copied at one moment; the cluster is killed, and starts again on the copies.
-# Everything acknowledged must be read back. A second topic, written at the same time and the same but for
+# Everything acknowledged must be read back. Another topic, written at the same time and the same but for
 # flush.messages at Kafka's default, is the control: it must lose something.
 #
 # Needs root and loop devices; OTTLA_BIN names another binary to test. Exit codes: 0 nothing was lost, and
