@@ -110,6 +110,15 @@ def cluster(figures):
     yield ""
 
 
+def cores(figures: Figures, loads: tuple[str, ...], user: str) -> str:
+    """How many cores `user` had during each side's `loads`."""
+
+    def share(one: dict) -> float:
+        return one["cpu_seconds"][user] / one["seconds"]
+
+    return ", ".join(f"{side} {spread([value for what in loads for value in figures.of(side, what, share)])}" for side in SIDES)
+
+
 def conditions(results, figures, loads, window):
     """What was compared and on what; `loads` are the measurements whose windows are `window` seconds, and which say
     what CPU time was used meanwhile."""
@@ -123,12 +132,8 @@ def conditions(results, figures, loads, window):
         f" TCP with {machine['congestion_control']}."
         f" {results['rounds']} rounds, windows of {window:g} s."
     )
-    noise = []
-    for side in SIDES:
-        share = lambda one: one["cpu_seconds"]["others"] / one["seconds"]  # noqa: E731
-        values = [value for what in loads for value in figures.of(side, what, share)]
-        noise.append(f"{side} {spread(values)}")
-    yield f"Cores that all other work of the machine took meanwhile (kernel's write-back included): {', '.join(noise)}."
+    yield f"Cores that all other work of the machine took meanwhile (kernel's write-back included): {cores(figures, loads, 'others')}."
+    yield f"Cores that its host took away: {cores(figures, loads, 'stolen')}."
     failures = [one for one in results["measurements"] if "failure" in one]
     for one in failures:
         place = " ".join(str(value) for key, value in one.items() if key not in ("side", "round", "what", "failure"))
