@@ -195,7 +195,18 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
     })
 }
 
-/// Replaces a small file by a copy of itself, so that the next sync writes all of it. That it is gone is no error.
+/// [`write_again`] for all of a file by its name. That it is gone is no error.
+pub(crate) fn write_again_if_present(path: &Path) -> Result<(), StorageError> {
+    let file = match open_for_write(path) {
+        Err(error) if error.is_not_found() => return Ok(()),
+        opened => opened?,
+    };
+    let len = file.metadata().map_err(StorageError::io("stat", path))?.len();
+    write_again(&file, path, 0..len)
+}
+
+/// Replaces a small file by a copy of itself, so that the next sync writes all of it. Until then a power loss may leave neither:
+/// only for what can be rebuilt. That it is gone is no error.
 pub(crate) fn copy_anew(path: &Path) -> Result<(), StorageError> {
     match durable_file::read_if_present(path).map_err(StorageError::io("read", path))? {
         Some(bytes) => replace(path, &bytes),

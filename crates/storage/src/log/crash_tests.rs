@@ -586,3 +586,22 @@ fn a_flush_that_a_truncation_crosses_publishes_nothing() {
     );
     assert_eq!(log.flush().expect("flush"), Offset(5));
 }
+
+/// A copy in its place would not be synced, and a second power loss would take what producers wrote in deleted segments.
+#[test]
+fn recovery_does_not_replace_the_snapshot_at_the_start_of_the_log() {
+    use std::os::unix::fs::MetadataExt;
+
+    let TestLog { dir: _dir, log } = TestLog::new(small());
+    lead(&log, sequenced(1, 0, 0), 0);
+    log.roll(0).expect("roll");
+    log.flush().expect("flush");
+    log.advance_log_start(Offset(1)).expect("advance");
+    let dir = log.dir();
+    drop(log);
+    let snapshot = crate::producer_snapshot::snapshot_path(&dir, Offset(1));
+    let synced = fs::File::open(&snapshot).expect("written at the roll");
+    let (log, _) = Log::open(&dir, small(), synced_below(1)).expect("opens");
+    assert!(log.producer(ProducerId(1)).is_some());
+    assert_eq!(synced.metadata().expect("stat").nlink(), 1);
+}

@@ -406,7 +406,8 @@ fn open_segments(
     unsynced_snapshots.retain(|snapshot| *snapshot >= synced || recovery.snapshots.contains(snapshot));
     for &snapshot in &unsynced_snapshots {
         if !recovery.snapshots.contains(&snapshot) {
-            disk::copy_anew(&producer_snapshot::snapshot_path(dir, snapshot))?;
+            // In place: it may be synced after all, and all that tells of batches that are deleted.
+            disk::write_again_if_present(&producer_snapshot::snapshot_path(dir, snapshot))?;
         }
     }
     let clean =

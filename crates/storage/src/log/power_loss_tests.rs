@@ -485,13 +485,16 @@ fn small_files_are_written_again_where_their_sync_lacked_space() {
     let refused = faults::with(full, || log.flush());
     assert!(refused.is_err_and(|error| error.is_exhaustion()));
     let operations = operations_of(|| assert_eq!(log.flush().expect("flush"), Offset(1)));
-    for name in ["00000000000000000000.index", "00000000000000000001.snapshot"] {
+    for (write, name) in [
+        ("write", "00000000000000000000.index"),
+        ("rewrite", "00000000000000000001.snapshot"),
+    ] {
         let at = |operation: &str| {
             let wanted = format!("{operation} {name}");
             operations.iter().position(|operation| *operation == wanted)
         };
         assert!(
-            at("write").expect("again") < at("sync").expect("then"),
+            at(write).expect("again") < at("sync").expect("then"),
             "{operations:?}"
         );
     }

@@ -119,7 +119,7 @@ impl Log {
         let snapshots = writer.unsynced_snapshots.iter();
         snapshots
             .map(|&offset| self.files.path(FileKind::ProducerSnapshot, offset))
-            .try_for_each(|path| disk::copy_anew(&path))
+            .try_for_each(|path| disk::write_again_if_present(&path))
     }
 
     fn sync(&self, work: &Work) -> Result<(), SyncError> {
