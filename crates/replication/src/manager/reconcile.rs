@@ -141,7 +141,7 @@ impl ReplicaManager {
                 self.for_each(batch.to_vec(), bring_in_line).await;
             }
         };
-        // A change of leader does not wait for a large topic's directories.
+        // Known replicas do not wait for this image's new directories; the next image does.
         tokio::join!(self.for_each(known, bring_in_line), create);
     }
 
