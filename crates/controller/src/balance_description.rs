@@ -37,6 +37,7 @@ pub(crate) fn describe(balance: &Balance, image: &ClusterImage) -> v1::Balance {
             partition: stuck.partition.partition.get(),
             broker_id: stuck.broker.get(),
             why: stuck.why.to_owned(),
+            next_step: String::new(),
         })
     });
     v1::Balance {
@@ -44,5 +45,6 @@ pub(crate) fn describe(balance: &Balance, image: &ClusterImage) -> v1::Balance {
         drained: ids(&balance.drained),
         moves: moves.collect(),
         stuck: stuck.collect(),
+        ..Default::default()
     }
 }

@@ -15,7 +15,7 @@ use security::{
     scram::{ScramCredential, ScramMechanism},
 };
 
-use crate::{LeaderCounts, ReplicaCounts};
+use crate::{AssignmentOrigin, LeaderCounts, ReplicaCounts};
 
 /// One address that a broker advertises to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -233,6 +233,8 @@ pub struct ClusterImage {
     pub partitions_by_broker: OrdMap<BrokerId, OrdSet<TopicPartition>>,
     /// Partitions whose replicas are being exchanged.
     pub reassigned: OrdSet<TopicPartition>,
+    /// Who chose the replicas of partitions that have been reassigned. Older controllers record none.
+    pub assignment_origins: OrdMap<TopicPartition, AssignmentOrigin>,
     /// How much brokers and directories hold.
     pub replica_counts: ReplicaCounts,
     /// How partitions are led.

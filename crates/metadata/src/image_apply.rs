@@ -15,7 +15,7 @@ use protocol::{
 };
 
 use crate::{
-    BrokerRegistration, ClusterImage, ConfigResource, PartitionRegistration, Topic, access,
+    AssignmentOrigin, BrokerRegistration, ClusterImage, ConfigResource, PartitionRegistration, Topic, access,
     records::{self, METADATA_FORMAT_VERSION},
 };
 
@@ -376,6 +376,10 @@ impl ClusterImage {
         if partition.is_reassigned() {
             self.reassigned.insert(tp);
         }
+        if let Some(origin) = &record.origin {
+            self.assignment_origins
+                .insert(tp, AssignmentOrigin::from_record(origin));
+        }
         Arc::make_mut(topic)
             .partitions
             .insert(tp.partition, Arc::new(partition));
@@ -408,6 +412,15 @@ impl ClusterImage {
         } else if old.is_reassigned() {
             self.reassigned.remove(&tp);
         }
+        if let Some(origin) = &record.origin {
+            self.assignment_origins
+                .insert(tp, AssignmentOrigin::from_record(origin));
+        } else if (new.replicas != old.replicas || new.removing != old.removing)
+            && new.target() != old.target()
+        {
+            // An older controller changed the target, so the recorded origin no longer describes it.
+            self.assignment_origins.remove(&tp);
+        }
         *slot = Arc::new(new);
         Ok(())
     }
@@ -423,6 +436,7 @@ impl ClusterImage {
             self.replica_counts.remove(partition);
             self.leader_counts.remove(partition);
             self.reassigned.remove(&tp);
+            self.assignment_origins.remove(&tp);
         }
         self.topic_ids.remove(&topic.name);
         self.configs.remove(&ConfigResource::Topic(topic.name.clone()));

@@ -10,6 +10,7 @@
 //! the same image at the same offset.
 
 pub mod access;
+mod assignment_origin;
 pub mod configs;
 pub mod delta;
 mod image;
@@ -19,6 +20,7 @@ pub mod records;
 mod replica_counts;
 mod snapshot;
 
+pub use assignment_origin::AssignmentOrigin;
 pub use image::{
     BrokerRegistration, ClusterImage, ConfigResource, Endpoint, Lineage, PartitionRegistration, Topic,
     TopicDirectory,

@@ -142,6 +142,7 @@ pub fn partition_record(tp: TopicPartition, partition: &PartitionRegistration) -
             .collect(),
         adding_replicas: raw_ids(&partition.adding),
         removing_replicas: raw_ids(&partition.removing),
+        origin: None,
     }))
 }
 

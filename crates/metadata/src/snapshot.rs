@@ -10,7 +10,7 @@ use protocol::{
 };
 
 use crate::{
-    ApplyError, ClusterImage, access,
+    ApplyError, AssignmentOrigin, ClusterImage, access,
     image_apply::{self, Source, Unreadable},
     records,
 };
@@ -114,14 +114,21 @@ fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
         .brokers
         .into_iter()
         .flat_map(|(_, broker)| records::broker_records(&broker));
-    let topics = image.topics.into_iter().flat_map(|(id, topic)| {
+    let origins = image.assignment_origins;
+    let topics = image.topics.into_iter().flat_map(move |(id, topic)| {
+        let origins = origins.clone();
         let created = std::iter::once(records::topic_record(id, &topic.name));
         let partitions = topic
             .partitions
             .clone()
             .into_iter()
             .map(move |(index, partition)| {
-                records::partition_record(TopicPartition::new(id, index), &partition)
+                let tp = TopicPartition::new(id, index);
+                let mut made = records::partition_record(tp, &partition);
+                if let Some(Record::Partition(record)) = &mut made.record {
+                    record.origin = origins.get(&tp).map(AssignmentOrigin::to_record);
+                }
+                made
             });
         created.chain(partitions)
     });

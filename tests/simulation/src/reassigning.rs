@@ -41,6 +41,7 @@ impl World {
                 }),
                 target,
                 replication_factor: 0,
+                unpin: false,
             }],
             allow_replication_factor_change: true,
         };

@@ -27,7 +27,13 @@ pub(super) fn to_controller(request: AdminAlterReassignmentsRequest) -> AlterPar
             ..PartitionRef::default()
         }),
         target: (!target.replicas.is_empty()).then_some(BrokerIds { ids: target.replicas }),
-        replication_factor: target.replication_factor.unwrap_or(0),
+        // A controller that does not know `unpin` rejects -1; it would take 0 for a cancellation.
+        replication_factor: if target.unpin {
+            -1
+        } else {
+            target.replication_factor.unwrap_or(0)
+        },
+        unpin: target.unpin,
     };
     AlterPartitionReassignmentsRequest {
         partitions: request.partitions.into_iter().map(wish).collect(),
@@ -121,10 +127,10 @@ async fn sizes(service: &Service, under_way: &[(TopicPartition, &str, &Partition
 /// A refusal of the whole call that is no failure of the cluster's.
 pub(super) fn check(request: &AdminAlterReassignmentsRequest) -> Result<(), Status> {
     let ambiguous =
-        |target: &&PartitionTarget| !target.replicas.is_empty() && target.replication_factor.is_some();
+        |target: &&PartitionTarget| !target.replicas.is_empty() && (target.replication_factor.is_some() || target.unpin);
     match request.partitions.iter().find(ambiguous) {
         Some(target) => Err(Status::invalid_argument(format!(
-            "partition {} of {} is given replicas and a replication factor: give one of them",
+            "partition {} of {} is given replicas and a replication factor or `unpin`: give one of them",
             target.partition, target.topic
         ))),
         None => Ok(()),

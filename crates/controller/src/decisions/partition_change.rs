@@ -363,6 +363,7 @@ impl<'a> PartitionChange<'a> {
             removing_replicas: changed(&new.removing, &old.removing),
             directories: directories.iter().map(|id| id.to_vec().into()).collect(),
             unclean,
+            origin: None,
         };
         Some((new, records::record(Record::PartitionChange(change))))
     }

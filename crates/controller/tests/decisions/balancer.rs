@@ -405,6 +405,7 @@ fn to_first(tp: TopicPartition, replicas: &[i32]) -> AlterReassignment {
             ids: replicas.to_vec(),
         }),
         replication_factor: 0,
+        unpin: false,
     }
 }
 

@@ -547,6 +547,7 @@ impl World {
                     partition: Some(partition),
                     target: target.clone(),
                     replication_factor: 0,
+                    unpin: false,
                 }],
                 allow_replication_factor_change: true,
             };

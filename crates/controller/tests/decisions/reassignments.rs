@@ -23,6 +23,7 @@ fn wish(tp: TopicPartition, target: Option<&[i32]>) -> AlterReassignment {
         }),
         target: target.map(|ids| BrokerIds { ids: ids.to_vec() }),
         replication_factor: 0,
+        unpin: false,
     }
 }
 

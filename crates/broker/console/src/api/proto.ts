@@ -468,6 +468,7 @@ export interface PartitionTarget {
   partition: number;
   replicas: number[];
   replicationFactor?: number;
+  unpin: boolean;
 }
 
 export interface AdminAlterReassignmentsResponse {
@@ -513,6 +514,8 @@ export interface Balance {
   drained: number[];
   moves: BalanceMove[];
   stuck: StuckReplica[];
+  unregistered: number[];
+  pinnedPartitions: string;
 }
 
 export interface AbsentBroker {
@@ -535,6 +538,7 @@ export interface StuckReplica {
   partition: number;
   brokerId: number;
   why: string;
+  nextStep: string;
 }
 
 export interface RemoveAsideReplicaRequest {

@@ -38,6 +38,7 @@ async fn handle(
                 ids: replicas.iter().map(|id| id.0).collect(),
             }),
             replication_factor: 0,
+            unpin: false,
         })
     });
     let alter = v1::AlterPartitionReassignmentsRequest {

@@ -80,6 +80,7 @@ impl Partitions {
                         partition,
                         replicas: to,
                         replication_factor: None,
+                        unpin: false,
                     }],
                     (_, _, Some(plan)) => plan::read(&plan)?,
                     _ => bail!("name a partition with --topic, --partition and --to, or a file with --plan"),

@@ -188,6 +188,7 @@ impl Topics {
                     partition: partition.partition,
                     replicas: Vec::new(),
                     replication_factor: Some(factor),
+                    unpin: false,
                 };
                 let wishes = topic.partitions.into_iter().map(wish).collect();
                 partitions::alter(client, wishes, format).await

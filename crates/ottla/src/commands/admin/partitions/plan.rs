@@ -60,6 +60,7 @@ fn parse(text: &str) -> anyhow::Result<Vec<PartitionTarget>> {
             partition,
             replicas,
             replication_factor: None,
+            unpin: false,
         })
     });
     targets.collect()
