@@ -60,6 +60,7 @@ struct Probed(InternalHello);
 impl Node for Probed {
     async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         Ok(Response::new(ProbeReply {
+            metadata: None,
             hello: Some(self.0.clone()),
             ..ProbeReply::default()
         }))

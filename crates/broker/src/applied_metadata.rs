@@ -30,6 +30,13 @@ impl AppliedMetadataService {
 impl AppliedMetadata for AppliedMetadataService {
     type ReadStream = BoxStream<'static, Result<SnapshotChunk, Status>>;
 
+    async fn accept_recovery(
+        &self,
+        _: Request<protocol::grpc::v1::AcceptRecoveryRequest>,
+    ) -> Result<Response<protocol::grpc::v1::AcceptRecoveryResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn read(
         &self,
         request: Request<AppliedMetadataRequest>,

@@ -37,6 +37,7 @@ impl Node for NodeService {
             epoch: active.epoch.get(),
         });
         Ok(Response::new(ProbeReply {
+            metadata: None,
             hello: Some(self.identity.hello(None)),
             active_controller,
             quorum: None,

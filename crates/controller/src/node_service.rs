@@ -39,6 +39,7 @@ impl Node for NodeService {
     async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         let peer = self.identity.check(request.into_inner().hello.as_ref())?;
         Ok(Response::new(ProbeReply {
+            metadata: None,
             hello: Some(self.identity.hello(Some(BrokerId(peer.node_id.get())))),
             active_controller: self
                 .active

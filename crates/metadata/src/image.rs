@@ -15,7 +15,7 @@ use security::{
     scram::{ScramCredential, ScramMechanism},
 };
 
-use crate::{AssignmentOrigin, LeaderCounts, ReplicaCounts};
+use crate::{AssignmentOrigin, DeletedTopics, LeaderCounts, Recovery, ReplicaCounts};
 
 /// One address that a broker advertises to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -223,6 +223,10 @@ pub struct ClusterImage {
     pub cluster_id: Option<ClusterId>,
     /// The log's lineage; `None` in a log that has not reached `metadata.version` 2.
     pub lineage: Option<Lineage>,
+    /// Every quorum recovery in the log's history, oldest first.
+    pub recoveries: Vec<Recovery>,
+    /// The most recent topic deletions.
+    pub deleted_topics: DeletedTopics,
     /// Registered brokers, fenced ones included.
     pub brokers: OrdMap<BrokerId, Arc<BrokerRegistration>>,
     /// Topics by identity.
@@ -259,6 +263,12 @@ impl ClusterImage {
     /// The topic of this name.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(self.topic_ids.get(name)?)
+    }
+
+    /// Whether a committed record deleted this topic. False for a topic that is merely absent: the image may lag, or may
+    /// have lost it.
+    pub fn is_topic_deleted(&self, id: TopicId) -> bool {
+        self.deleted_topics.contains(id) && !self.topics.contains_key(&id)
     }
 
     /// The partition's record.

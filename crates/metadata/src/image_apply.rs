@@ -439,6 +439,7 @@ impl ClusterImage {
             self.assignment_origins.remove(&tp);
         }
         self.topic_ids.remove(&topic.name);
+        self.deleted_topics.insert(id);
         self.configs.remove(&ConfigResource::Topic(topic.name.clone()));
         Ok(())
     }

@@ -12,15 +12,20 @@
 pub mod access;
 mod assignment_origin;
 pub mod configs;
+mod deleted_topics;
 pub mod delta;
+mod history;
 mod image;
 mod image_apply;
 mod leader_counts;
 pub mod records;
+mod recovered_image;
 mod replica_counts;
 mod snapshot;
 
 pub use assignment_origin::AssignmentOrigin;
+pub use deleted_topics::DeletedTopics;
+pub use history::{MetadataPosition, Recovery};
 pub use image::{
     BrokerRegistration, ClusterImage, ConfigResource, Endpoint, Lineage, PartitionRegistration, Topic,
     TopicDirectory,
@@ -28,5 +33,8 @@ pub use image::{
 pub use image_apply::{ApplyError, Folded};
 pub use leader_counts::LeaderCounts;
 pub use records::METADATA_FORMAT_VERSION;
+pub use recovered_image::{RecoveredImageError, recovered_image};
 pub use replica_counts::ReplicaCounts;
-pub use snapshot::{SNAPSHOT_FORMAT_VERSION, SnapshotError, SnapshotReader, snapshot_entries};
+pub use snapshot::{
+    SNAPSHOT_FORMAT_VERSION, SnapshotError, SnapshotReader, snapshot_chunks, snapshot_entries,
+};

@@ -5,12 +5,12 @@ use protocol::{
     ClaimId, ClusterId, LeaderEpoch, Offset, TopicPartition,
     grpc::v1::{
         BeginTransactionRecord, ClusterRecord, FeatureRecord, MetadataEntry, MetadataRecord,
-        ProducerIdsRecord, SnapshotHeader, metadata_record::Record,
+        ProducerIdsRecord, SnapshotChunk, SnapshotHeader, metadata_record::Record,
     },
 };
 
 use crate::{
-    ApplyError, AssignmentOrigin, ClusterImage, access,
+    ApplyError, AssignmentOrigin, ClusterImage, DeletedTopics, access,
     image_apply::{self, Source, Unreadable},
     records,
 };
@@ -54,12 +54,32 @@ pub fn snapshot_entries(
         last_epoch: image.epoch.get(),
         claim_id: image.claim.to_vec().into(),
         claim_sequence: image.claim_sequence,
+        deleted_topics: image.deleted_topics.encode().into(),
+        recoveries: image.recoveries.iter().map(Into::into).collect(),
     };
     let entries = Entries {
         claim: image.claim,
         records: image_records(image.clone()).peekable(),
     };
     (header, entries)
+}
+
+/// The image as a stream of chunks, made as they are sent.
+pub fn snapshot_chunks(image: &ClusterImage) -> impl Iterator<Item = SnapshotChunk> + use<> {
+    let (header, entries) = snapshot_entries(image);
+    let first = SnapshotChunk {
+        header: Some(header),
+        ..SnapshotChunk::default()
+    };
+    let entries = entries.map(|entry| SnapshotChunk {
+        entry: Some(entry),
+        ..SnapshotChunk::default()
+    });
+    let last = SnapshotChunk {
+        last: true,
+        ..SnapshotChunk::default()
+    };
+    [first].into_iter().chain(entries).chain([last])
 }
 
 /// Cuts a sequence of records into entries.
@@ -179,8 +199,12 @@ impl SnapshotReader {
             offset if offset >= 0 => Some(Offset(offset)),
             offset => return Err(SnapshotError::Damaged(format!("{offset} is not an offset"))),
         };
+        let deleted_topics = DeletedTopics::decode(&header.deleted_topics)
+            .ok_or_else(|| SnapshotError::Damaged("its list of deleted topics is cut off".to_owned()))?;
         Ok(Self {
             image: ClusterImage {
+                deleted_topics,
+                recoveries: header.recoveries.iter().map(Into::into).collect(),
                 epoch: LeaderEpoch(header.last_epoch),
                 claim,
                 claim_sequence: header.claim_sequence,

@@ -25,6 +25,7 @@ mod manager;
 pub mod metric_names;
 mod moving;
 mod partition;
+pub mod replica_removal;
 mod shared;
 mod state;
 pub mod streams;

@@ -1,10 +1,9 @@
 //! All replicas of this broker: found by partition, brought in line with the metadata, ticked.
 
-mod deleted_topics;
 mod directories;
-mod moved_partitions;
 mod moves;
 mod reconcile;
+mod unassigned;
 mod upkeep;
 
 pub use directories::{LogDirectory, LogInDirectory};
@@ -16,7 +15,7 @@ use std::time::Duration;
 
 use metadata::{ClusterImage, configs::NodeDefaults};
 use parking_lot::{Mutex, RwLock};
-use protocol::{BrokerEpoch, BrokerId, ErrorCode, Offset, TopicPartition};
+use protocol::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, Offset, TopicPartition};
 use storage::{LogManager, hints::HintStore};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -63,6 +62,8 @@ pub struct ReplicaManager {
     noting: AtomicBool,
     /// Replicas whose directories the controller is being told of.
     telling: Mutex<HashSet<TopicPartition>>,
+    /// Replicas that were assigned to this broker in its last run, until the first image is applied.
+    earlier_assignment: Mutex<HashSet<(DirectoryId, TopicPartition)>>,
     moves: moves::Moves,
     stop: CancellationToken,
     ticking: Mutex<Option<tokio::task::JoinHandle<()>>>,
@@ -102,6 +103,7 @@ impl ReplicaManager {
             applying: tokio::sync::Mutex::default(),
             noting: AtomicBool::new(false),
             telling: Mutex::default(),
+            earlier_assignment: Mutex::default(),
             moves: moves::Moves::new(directories),
             stop: CancellationToken::new(),
             ticking: Mutex::default(),

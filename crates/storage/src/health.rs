@@ -91,6 +91,11 @@ impl DirectoryHealth {
         self.space.full(&self.path)
     }
 
+    /// The size of the disk at the last check.
+    pub(crate) fn total_bytes(&self) -> Option<u64> {
+        self.space.total_bytes()
+    }
+
     /// Bytes that may be copied there without touching the reserve.
     pub(crate) fn spare_bytes(&self) -> u64 {
         self.space.spare_bytes()

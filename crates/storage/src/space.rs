@@ -160,6 +160,11 @@ impl Space {
         })
     }
 
+    /// The size of the disk at the last check.
+    pub(crate) fn total_bytes(&self) -> Option<u64> {
+        self.state.lock().found.map(|found| found.total_bytes)
+    }
+
     /// Bytes that may be copied there without touching the reserve, as far as is known.
     pub(crate) fn spare_bytes(&self) -> u64 {
         let state = self.state.lock();

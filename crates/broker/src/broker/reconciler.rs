@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metadata::ClusterImage;
-use protocol::grpc::v1::InternalHello;
+use protocol::grpc::v1::{DirectorySpace, InternalHello};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
 use replication::ReplicaManager;
 use replication::streams::LocalBroker;
@@ -88,6 +88,16 @@ impl ImageConsumer for Reconciler {
 
     fn full_directories(&self) -> Vec<DirectoryId> {
         self.replicas.full_directories()
+    }
+
+    fn directory_space(&self) -> Vec<DirectorySpace> {
+        let directories = self.logs.space_above_reserve().into_iter();
+        let space = directories.map(|(id, space)| DirectorySpace {
+            directory_id: id.to_vec().into(),
+            total_bytes: space.total_bytes,
+            usable_bytes: space.usable_bytes,
+        });
+        space.collect()
     }
 
     fn replica_sizes(&self) -> Vec<(TopicPartition, u64)> {

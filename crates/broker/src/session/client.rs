@@ -465,6 +465,7 @@ impl Client {
                             .map(|dir| dir.to_vec().into())
                             .collect(),
                         replica_bytes,
+                        log_dir_space: self.standing.consumer.directory_space(),
                         failed: self
                             .standing
                             .consumer

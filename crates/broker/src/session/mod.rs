@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use metadata::ClusterImage;
-use protocol::grpc::v1::{DirectoryRuns, Listener};
+use protocol::grpc::v1::{DirectoryRuns, DirectorySpace, Listener};
 use protocol::{BrokerEpoch, DirectoryId, TopicPartition};
 use tokio::sync::watch;
 
@@ -59,6 +59,11 @@ pub trait ImageConsumer: Send + Sync + 'static {
 
     /// Log directories whose disks have no room for clients' records at the moment.
     fn full_directories(&self) -> Vec<DirectoryId> {
+        Vec::new()
+    }
+
+    /// The space of each online log directory.
+    fn directory_space(&self) -> Vec<DirectorySpace> {
         Vec::new()
     }
 

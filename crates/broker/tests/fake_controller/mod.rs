@@ -186,6 +186,7 @@ pub(crate) fn broker(id: i32, controllers: &[&FakeController]) -> (Arc<NodeIdent
 impl Node for Services {
     async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         Ok(Response::new(ProbeReply {
+            metadata: None,
             hello: None,
             active_controller: self.state.lock().active.clone(),
             ..ProbeReply::default()

@@ -95,6 +95,7 @@ impl Keeper {
         let lineage = image.lineage.map(|lineage| lineage.id.to_vec());
         QuorumStanding {
             has_log: !self.store.is_blank(),
+            removed: self.voters.is_removed(),
             voters: self.to_wire(self.known_voters()),
             joining: self.to_wire(joining),
             voters_offset: members.log_id().map_or(-1, |id| id.index as i64),

@@ -303,6 +303,7 @@ struct FakeNode(InternalHello);
 impl Node for FakeNode {
     async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         Ok(Response::new(ProbeReply {
+            metadata: None,
             hello: Some(self.0.clone()),
             active_controller: None,
             ..ProbeReply::default()

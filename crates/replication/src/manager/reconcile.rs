@@ -2,8 +2,7 @@
 //!
 //! Only images that contain this process's registration count: an older one may name this broker as
 //! the leader of an epoch that another process started, and may not know topics whose logs are here.
-//! A lagging view never deletes data: what the metadata has not been seen to delete is put aside as
-//! stray and kept for a day.
+//! Replicas that an image does not assign to this broker are handled in `unassigned`.
 
 mod ahead;
 mod recovered;
@@ -106,12 +105,11 @@ impl ReplicaManager {
             .into_iter()
             .partition(|&tp| self.wanted(&newer, tp).is_some());
         // Deletions first: a topic created again takes the directory names of the one before.
-        self.for_each(unwanted, |tp| self.remove(tp)).await;
-        self.remove_aside_of_deleted(older, &newer).await;
+        self.for_each(unwanted, |tp| self.stop_replica(tp, &newer)).await;
         if first {
-            self.put_strays_aside(&newer).await;
+            self.release_unassigned_logs(&newer).await;
         }
-        self.remove_aside_of_moved(&newer).await;
+        self.remove_obsolete_strays(&newer).await;
         self.bring_all_in_line(&wanted, &newer, my_epoch, lease).await;
     }
 
@@ -145,7 +143,7 @@ impl ReplicaManager {
         tokio::join!(self.for_each(known, bring_in_line), create);
     }
 
-    async fn for_each<F: Future<Output = ()>>(
+    pub(super) async fn for_each<F: Future<Output = ()>>(
         &self,
         partitions: Vec<TopicPartition>,
         work: impl FnMut(TopicPartition) -> F,
@@ -158,7 +156,7 @@ impl ReplicaManager {
     }
 
     /// Topic and record of a partition that names this broker as a replica.
-    fn wanted<'a>(
+    pub(super) fn wanted<'a>(
         &self,
         image: &'a ClusterImage,
         tp: TopicPartition,
@@ -200,54 +198,6 @@ impl ReplicaManager {
                 .map(|(tp, _)| tp),
         );
         affected
-    }
-
-    /// The metadata has been seen to take the replica away.
-    async fn remove(&self, tp: TopicPartition) {
-        let Some(hosted) = self.partitions.write().remove(&tp) else {
-            return;
-        };
-        if let Hosted::Online(partition) = &hosted {
-            tracing::info!(topic = %partition.topic(), partition = %tp.partition, "deleting the replica");
-            // Retired first: what a move lets go then does nothing any more.
-            let (retired, ()) = tokio::join!(biased; partition.retire(), self.abandon_move(tp));
-            if retired.is_err() {
-                return;
-            }
-        } else {
-            self.abandon_move(tp).await;
-        }
-        let (logs, hints) = (Arc::clone(&self.shared.logs), self.hints.clone());
-        let deleted = self.shared.run_for_metadata(move || {
-            if let Some(hints) = hints
-                && let Err(error) = hints.remove(tp)
-            {
-                tracing::debug!(%error, "high-watermark hint not removed");
-            }
-            logs.delete(tp)
-        });
-        match deleted.await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%tp, %error, "replica not deleted"),
-            Err(busy) => tracing::error!(%tp, %busy, "replica not deleted"),
-        }
-    }
-
-    /// Logs that were found at the start and that the metadata does not give to this broker.
-    async fn put_strays_aside(&self, image: &ClusterImage) {
-        let found = self.shared.logs.names().into_iter().map(|(tp, _)| tp);
-        let strays = found.filter(|&tp| self.wanted(image, tp).is_none()).collect();
-        self.for_each(strays, |tp| async move {
-            let logs = Arc::clone(&self.shared.logs);
-            match self.shared.run_for_metadata(move || logs.mark_stray(tp)).await {
-                Ok(Ok(())) => {
-                    tracing::warn!(%tp, "the metadata does not know this replica: put aside as stray");
-                }
-                Ok(Err(error)) => tracing::error!(%tp, %error, "stray replica not put aside"),
-                Err(busy) => tracing::error!(%tp, %busy, "stray replica not put aside"),
-            }
-        })
-        .await;
     }
 
     /// Gives a replica its log, settings and role.

@@ -40,6 +40,9 @@ const NOTE: &str = "aside.properties";
 pub enum AsideReason {
     /// The metadata did not have the replica on this broker. Taken back when it does.
     UnknownToMetadata,
+    /// The metadata moved the replica away from this broker, and the partition is not yet fully replicated elsewhere. Taken
+    /// back when the metadata asks for it.
+    Reassigned,
     /// Its directory does not say which topic it belongs to. Taken back with the next start, once it does.
     Unidentified,
     /// Another topic's replica took its name. Taken back when the metadata asks for it.
@@ -66,7 +69,8 @@ impl AsideReason {
     /// The word for it in files and tables.
     pub const fn code(self) -> &'static str {
         match self {
-            Self::UnknownToMetadata => "unknown-to-metadata",
+            // Older versions and scripts know one code for both; the note has a second key.
+            Self::UnknownToMetadata | Self::Reassigned => "unknown-to-metadata",
             Self::Unidentified => "unidentified",
             Self::NameTaken => "name-taken",
             Self::LiesElsewhere => "lies-elsewhere",
@@ -84,6 +88,7 @@ impl fmt::Display for AsideReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::UnknownToMetadata => "the metadata did not have the replica on this broker",
+            Self::Reassigned => "the replica was reassigned, and the other replicas are not all in sync yet",
             Self::Unidentified => "nothing says which topic it belongs to",
             Self::NameTaken => "another topic's replica took its name",
             Self::LiesElsewhere => "the metadata did not have the replica in this log directory",
@@ -174,7 +179,10 @@ impl AsideLog {
     /// Whether this was the broker's replica when it was put aside, wherever the metadata has it now.
     fn was_the_replica(&self) -> bool {
         match self.reason {
-            AsideReason::UnknownToMetadata | AsideReason::Unidentified | AsideReason::NameTaken => true,
+            AsideReason::UnknownToMetadata
+            | AsideReason::Reassigned
+            | AsideReason::Unidentified
+            | AsideReason::NameTaken => true,
             AsideReason::LiesElsewhere | AsideReason::MovedAway | AsideReason::Damaged => false,
         }
     }
@@ -202,6 +210,9 @@ impl Note {
             ("reason", self.reason.code().to_owned()),
             ("since.ms", self.since_ms.to_string()),
         ];
+        if self.reason == AsideReason::Reassigned {
+            pairs.push(("reassigned", true.to_string()));
+        }
         if let Some((topic, partition)) = &self.partition {
             pairs.push(("topic", topic.to_string()));
             pairs.push(("partition", partition.to_string()));
@@ -232,7 +243,10 @@ impl Note {
         Some(Self {
             partition: topic.zip(partition.map(PartitionIndex)),
             since_ms: pairs.get("since.ms")?.parse().ok()?,
-            reason: AsideReason::parse(pairs.get("reason")?)?,
+            reason: match AsideReason::parse(pairs.get("reason")?)? {
+                AsideReason::UnknownToMetadata if pairs.contains_key("reassigned") => AsideReason::Reassigned,
+                reason => reason,
+            },
             log_end: offset("log.end"),
             offsets: PartitionOffsets {
                 topic_id: None,

@@ -45,6 +45,11 @@ impl LogManager {
         self.lock_and_put_aside(partition, Fate::Aside(AsideReason::UnknownToMetadata))
     }
 
+    /// Like [`LogManager::mark_stray`], for a replica that the metadata is known to have moved away from this broker.
+    pub fn mark_reassigned(&self, partition: TopicPartition) -> Result<(), StorageError> {
+        self.lock_and_put_aside(partition, Fate::Aside(AsideReason::Reassigned))
+    }
+
     /// Puts a partition's log aside that is damaged, lost or has failed, and on which nobody counts:
     /// [`LogManager::create`] builds it anew. What there was of it is kept, and listed by [`LogManager::aside`].
     pub fn mark_damaged(&self, partition: TopicPartition) -> Result<(), StorageError> {
@@ -71,9 +76,9 @@ impl LogManager {
         let was_contested = self.replicas.read().contested.contains_key(&partition);
         let fate = match fate {
             // Which of them was the replica is not known.
-            Fate::Aside(AsideReason::UnknownToMetadata | AsideReason::NameTaken) if was_contested => {
-                Fate::Aside(AsideReason::LiesElsewhere)
-            }
+            Fate::Aside(
+                AsideReason::UnknownToMetadata | AsideReason::Reassigned | AsideReason::NameTaken,
+            ) if was_contested => Fate::Aside(AsideReason::LiesElsewhere),
             fate => fate,
         };
         loop {

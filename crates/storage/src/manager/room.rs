@@ -2,7 +2,7 @@
 
 use protocol::{DirectoryId, TopicPartition};
 
-use super::{LogManager, describe::space_of, directory::DataDirectory};
+use super::{DirectorySpace, LogManager, describe::space_of, directory::DataDirectory};
 
 impl LogManager {
     /// Keeps so many bytes of each log directory's disk free of clients' records from now on; `None`: as many as fit
@@ -31,6 +31,20 @@ impl LogManager {
             .filter(is_full)
             .map(DataDirectory::id)
             .collect()
+    }
+
+    /// The space of each online log directory at its last check, with the reserve subtracted from the usable bytes. Not
+    /// blocking.
+    pub fn space_above_reserve(&self) -> Vec<(DirectoryId, DirectorySpace)> {
+        let online = self.directories.iter().filter(|home| !home.is_offline());
+        let space = online.filter_map(|home| {
+            let space = DirectorySpace {
+                total_bytes: home.health().total_bytes()?,
+                usable_bytes: home.health().spare_bytes(),
+            };
+            Some((home.id(), space))
+        });
+        space.collect()
     }
 
     /// Whether a partition's log can move to the directory without touching the reserve, beside what is already on its

@@ -1,0 +1,238 @@
+//! Whether one view of the metadata log continues another one.
+//!
+//! A recovery continues the log at a random, much higher offset. The offsets that it skips form a gap. A position in a gap
+//! belongs to entries that the recovery lost, or to a competing recovery.
+
+use protocol::grpc::v1::{MetadataStatus, QuorumRecovery};
+use protocol::{LeaderEpoch, LineageId, Offset};
+
+use crate::ClusterImage;
+
+/// One `ottla quorum recover` in the history of the metadata log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Recovery {
+    /// The last entry that was kept.
+    pub base: Offset,
+    /// The controller epoch of that entry.
+    pub base_epoch: LeaderEpoch,
+    /// Where the log continues. It identifies the recovery.
+    pub start: Offset,
+    /// When the command ran, in milliseconds since 1970.
+    pub time_ms: i64,
+}
+
+impl Recovery {
+    /// Whether this recovery wins against `other`.
+    pub fn is_later_than(&self, other: &Self) -> bool {
+        (self.time_ms, self.start) > (other.time_ms, other.start)
+    }
+
+    fn excludes(&self, position: MetadataPosition) -> bool {
+        position.offset < self.start && (position.offset > self.base || position.epoch > self.base_epoch)
+    }
+}
+
+impl From<&QuorumRecovery> for Recovery {
+    fn from(wire: &QuorumRecovery) -> Self {
+        Self {
+            base: Offset(wire.base_offset),
+            base_epoch: LeaderEpoch(wire.base_epoch),
+            start: Offset(wire.start_offset),
+            time_ms: wire.time_ms,
+        }
+    }
+}
+
+impl From<&Recovery> for QuorumRecovery {
+    fn from(recovery: &Recovery) -> Self {
+        Self {
+            base_offset: recovery.base.get(),
+            base_epoch: recovery.base_epoch.get(),
+            start_offset: recovery.start.get(),
+            time_ms: recovery.time_ms,
+        }
+    }
+}
+
+/// The position of an entry in the metadata log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MetadataPosition {
+    /// The log's lineage; `None` if it had none yet.
+    pub lineage: Option<LineageId>,
+    /// The controller epoch of the entry.
+    pub epoch: LeaderEpoch,
+    /// The offset of the entry.
+    pub offset: Offset,
+}
+
+impl MetadataPosition {
+    /// The position of an image's last entry; `None` for the empty image.
+    pub fn of(image: &ClusterImage) -> Option<Self> {
+        Some(Self {
+            lineage: image.lineage_id(),
+            epoch: image.epoch,
+            offset: image.offset?,
+        })
+    }
+
+    /// The position that a node reports; `None` if it has applied nothing.
+    pub fn from_status(status: &MetadataStatus) -> Option<Self> {
+        Some(Self {
+            lineage: LineageId::from_slice(&status.lineage_id),
+            epoch: LeaderEpoch(status.epoch),
+            offset: Offset(status.offset?),
+        })
+    }
+
+    /// The report of a node at this position, whose metadata has `recovery` as its latest one.
+    pub fn to_status(self, recovery: Option<&Recovery>) -> MetadataStatus {
+        MetadataStatus {
+            lineage_id: self.lineage.map(LineageId::to_vec).unwrap_or_default().into(),
+            offset: Some(self.offset.get()),
+            epoch: self.epoch.get(),
+            recovery: recovery.map(QuorumRecovery::from),
+            ..MetadataStatus::default()
+        }
+    }
+
+    /// Whether the log that produced `image` can contain this entry.
+    pub fn is_in_log_of(&self, image: &ClusterImage) -> bool {
+        let same_log = match (self.lineage, image.lineage) {
+            (None, None) => true,
+            // The log got its lineage after this entry. A newly founded log has one from the start.
+            (None, Some(lineage)) => lineage.since > self.offset,
+            (Some(known), found) => found.is_some_and(|found| found.id == known),
+        };
+        same_log
+            && image.offset >= Some(self.offset)
+            && image.epoch >= self.epoch
+            && !image.recoveries.iter().any(|recovery| recovery.excludes(*self))
+    }
+}
+
+impl ClusterImage {
+    /// The id of the log's lineage.
+    pub fn lineage_id(&self) -> Option<LineageId> {
+        self.lineage.map(|lineage| lineage.id)
+    }
+
+    /// Whether this image can result from applying further entries to `older`.
+    ///
+    /// Offsets alone do not decide it: controllers that were restored from a backup write other entries at the same offsets.
+    /// So nothing that only grows may have shrunk. The cost is linear in the number of partitions.
+    pub fn continues(&self, older: &Self) -> bool {
+        let Some(position) = MetadataPosition::of(older) else {
+            return true;
+        };
+        let same_entry =
+            self.offset != older.offset || (self.epoch, self.claim) == (older.epoch, older.claim);
+        position.is_in_log_of(self)
+            && same_entry
+            && self.next_producer_id >= older.next_producer_id
+            && self.continues_brokers(older)
+            && self.continues_topics(older)
+    }
+
+    fn continues_brokers(&self, older: &Self) -> bool {
+        older.brokers.values().all(|old| {
+            self.brokers.get(&old.id).is_none_or(|new| {
+                new.epoch > old.epoch || (new.epoch, new.incarnation) == (old.epoch, old.incarnation)
+            })
+        })
+    }
+
+    fn continues_topics(&self, older: &Self) -> bool {
+        let revived = self.topics.keys().any(|&id| older.is_topic_deleted(id));
+        // A topic that is missing here proves nothing: its deletion may have been forgotten.
+        let mut in_both = older
+            .topics
+            .values()
+            .filter_map(|old| Some((old, self.topics.get(&old.id)?)));
+        !revived
+            && in_both.all(|(old, new)| {
+                old.partitions.iter().all(|(index, old)| {
+                    new.partitions.get(index).is_some_and(|new| {
+                        new.partition_epoch >= old.partition_epoch && new.leader_epoch >= old.leader_epoch
+                    })
+                })
+            })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::ProducerId;
+
+    use super::*;
+    use crate::Lineage;
+
+    fn at(lineage: Option<LineageId>, offset: i64) -> MetadataPosition {
+        MetadataPosition {
+            lineage,
+            epoch: LeaderEpoch(3),
+            offset: Offset(offset),
+        }
+    }
+
+    fn image(lineage: Option<(LineageId, i64)>, offset: i64) -> ClusterImage {
+        ClusterImage {
+            offset: Some(Offset(offset)),
+            epoch: LeaderEpoch(3),
+            lineage: lineage.map(|(id, since)| Lineage {
+                id,
+                since: Offset(since),
+            }),
+            ..ClusterImage::default()
+        }
+    }
+
+    #[test]
+    fn a_position_is_only_in_its_own_log() {
+        let (ours, theirs) = (LineageId::random(), LineageId::random());
+        for (known, found, fits) in [
+            (at(None, 7), image(None, 7), true),
+            (at(None, 7), image(None, 6), false),
+            (at(None, 7), image(Some((ours, 8)), 9), true),
+            // Founded under the same cluster id, with a lineage from the start.
+            (at(None, 7), image(Some((theirs, 1)), 900), false),
+            (at(Some(ours), 7), image(Some((ours, 1)), 7), true),
+            (at(Some(ours), 7), image(Some((ours, 1)), 6), false),
+            (at(Some(ours), 7), image(Some((theirs, 8)), 900), false),
+            (at(Some(ours), 7), image(None, 900), false),
+        ] {
+            assert_eq!(known.is_in_log_of(&found), fits, "{known:?} in {found:?}");
+        }
+    }
+
+    #[test]
+    fn the_offsets_that_a_recovery_skipped_are_not_in_its_log() {
+        let mut recovered = image(None, 5_010);
+        recovered.recoveries.push(Recovery {
+            base: Offset(100),
+            base_epoch: LeaderEpoch(3),
+            start: Offset(5_000),
+            time_ms: 1,
+        });
+        for (offset, fits) in [
+            (100, true),
+            (101, false),
+            (4_999, false),
+            (5_000, true),
+            (5_011, false),
+        ] {
+            assert_eq!(at(None, offset).is_in_log_of(&recovered), fits, "{offset}");
+        }
+    }
+
+    #[test]
+    fn a_longer_log_that_went_back_in_content_is_no_continuation() {
+        let mut applied = image(None, 50);
+        applied.next_producer_id = ProducerId(2_000);
+        let mut restored = image(None, 60);
+        restored.next_producer_id = ProducerId(1_000);
+        assert!(!restored.continues(&applied));
+        restored.next_producer_id = ProducerId(2_000);
+        assert!(restored.continues(&applied));
+        assert!(!applied.continues(&restored));
+    }
+}

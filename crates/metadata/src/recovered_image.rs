@@ -1,0 +1,112 @@
+//! The image with which a recovered quorum begins.
+//!
+//! Lost entries may have used any later epoch or producer id, so all of them continue far ahead.
+
+use protocol::LeaderEpoch;
+use protocol::grpc::v1::MetadataRecord;
+use protocol::grpc::v1::metadata_record::Record;
+
+use crate::{ClusterImage, Recovery, SnapshotError, SnapshotReader, snapshot_entries};
+
+/// More changes than a partition can have had in the lost entries.
+const EPOCHS_AHEAD: i32 = 1 << 16;
+/// More producer ids than the lost entries can have allocated.
+const PRODUCER_IDS_AHEAD: i64 = 10_000_000;
+
+/// Why an image cannot be continued.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RecoveredImageError {
+    /// The metadata cannot be rebuilt.
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
+    /// An epoch would not fit in Kafka's 32 bits.
+    #[error("the quorum was recovered too often: its epochs have no room for another recovery")]
+    Exhausted,
+}
+
+/// Continues `base` at the start of `recovery`, in controller epoch `epoch`.
+pub fn recovered_image(
+    base: &ClusterImage,
+    recovery: Recovery,
+    epoch: LeaderEpoch,
+) -> Result<ClusterImage, RecoveredImageError> {
+    let (mut header, entries) = snapshot_entries(base);
+    header.last_offset = recovery.start.get();
+    header.last_epoch = epoch.get();
+    let mut reader = SnapshotReader::new(&header)?;
+    for mut entry in entries {
+        for record in &mut entry.records {
+            raise_epochs(record)?;
+        }
+        reader.entry(&entry)?;
+    }
+    let mut image = reader.finish();
+    image.next_producer_id.0 = image.next_producer_id.get().saturating_add(PRODUCER_IDS_AHEAD);
+    image.recoveries.push(recovery);
+    Ok(image)
+}
+
+fn raise_epochs(record: &mut MetadataRecord) -> Result<(), RecoveredImageError> {
+    if let Some(Record::Partition(partition)) = &mut record.record {
+        for epoch in [&mut partition.leader_epoch, &mut partition.partition_epoch] {
+            *epoch = epoch
+                .checked_add(EPOCHS_AHEAD)
+                .ok_or(RecoveredImageError::Exhausted)?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::{BrokerId, DirectoryId, Offset, PartitionEpoch, PartitionIndex, TopicId, TopicPartition};
+
+    use super::*;
+    use crate::{PartitionRegistration, records};
+
+    #[test]
+    fn no_epoch_or_producer_id_is_used_twice() {
+        let tp = TopicPartition::new(TopicId::random(), PartitionIndex(0));
+        let partition = PartitionRegistration {
+            replicas: vec![BrokerId(1)],
+            directories: vec![DirectoryId::ZERO],
+            isr: vec![BrokerId(1)],
+            elr: Vec::new(),
+            leader: Some(BrokerId(1)),
+            leader_epoch: LeaderEpoch(4),
+            partition_epoch: PartitionEpoch(6),
+            adding: Vec::new(),
+            removing: Vec::new(),
+        };
+        let name = "t".parse().expect("a topic's name");
+        let made = [
+            records::topic_record(tp.topic_id, &name),
+            records::partition_record(tp, &partition),
+        ];
+        let mut base = ClusterImage::default().speculate(&made).expect("fits");
+        base.offset = Some(Offset(9));
+        let deleted = TopicId::random();
+        base.deleted_topics.insert(deleted);
+        let recovery = Recovery {
+            base: Offset(9),
+            base_epoch: LeaderEpoch(0),
+            start: Offset(1 << 33),
+            time_ms: 1,
+        };
+        let next = recovered_image(&base, recovery, LeaderEpoch(1 << 21)).expect("there is room");
+        assert_eq!(
+            (next.offset, next.epoch),
+            (Some(recovery.start), LeaderEpoch(1 << 21))
+        );
+        let moved = next.partition(tp).expect("it is there");
+        assert_eq!(moved.leader_epoch, LeaderEpoch(4 + EPOCHS_AHEAD));
+        assert_eq!(moved.partition_epoch, PartitionEpoch(6 + EPOCHS_AHEAD));
+        assert_eq!((&moved.isr, moved.leader), (&partition.isr, partition.leader));
+        assert_eq!(next.next_producer_id.get(), PRODUCER_IDS_AHEAD);
+        assert!(next.continues(&base) && next.is_topic_deleted(deleted));
+
+        let again = recovered_image(&next, recovery, next.epoch).expect("there is room");
+        assert_eq!(again.next_producer_id.get(), 2 * PRODUCER_IDS_AHEAD);
+        assert_eq!(again.recoveries.len(), 2);
+    }
+}

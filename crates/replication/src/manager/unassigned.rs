@@ -1,0 +1,122 @@
+//! Copies of partitions that the metadata does not assign to this broker. [`decide_copy`] says which of them are removed.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+
+use metadata::ClusterImage;
+use protocol::{DirectoryId, TopicId, TopicPartition};
+use storage::AsideReason;
+
+use super::{Hosted, ReplicaManager};
+use crate::replica_removal::{CopyDecision, LocalCopy, decide_copy};
+
+impl ReplicaManager {
+    /// Names the replicas that an earlier state of the current metadata log assigned to this broker, with the log directory
+    /// that recorded it. Call it before the first image: other logs that are found at the start count as strays.
+    pub fn set_earlier_assignment(&self, replicas: HashSet<(DirectoryId, TopicPartition)>) {
+        *self.earlier_assignment.lock() = replicas;
+    }
+
+    /// Stops a replica that an earlier image of this run assigned to the broker, and that `image` does not.
+    pub(super) async fn stop_replica(&self, tp: TopicPartition, image: &ClusterImage) {
+        let Some(hosted) = self.partitions.write().remove(&tp) else {
+            return;
+        };
+        if let Hosted::Online(partition) = &hosted {
+            // Retired first, so that a move which ends meanwhile has no effect.
+            let (retired, ()) = tokio::join!(biased; partition.retire(), self.abandon_move(tp));
+            if retired.is_err() {
+                return;
+            }
+        } else {
+            self.abandon_move(tp).await;
+        }
+        self.release_log(tp, image, true).await;
+    }
+
+    /// Handles the logs that were found at the start and that the first image does not assign to this broker.
+    pub(super) async fn release_unassigned_logs(&self, image: &ClusterImage) {
+        let earlier = std::mem::take(&mut *self.earlier_assignment.lock());
+        let found = self.shared.logs.names().into_iter().map(|(tp, _)| tp);
+        let unassigned = found.filter(|&tp| self.wanted(image, tp).is_none()).collect();
+        self.for_each(unassigned, |tp| {
+            let directory = self.shared.logs.directory_of(tp);
+            let was_assigned = directory.is_some_and(|directory| earlier.contains(&(directory, tp)));
+            self.release_log(tp, image, was_assigned)
+        })
+        .await;
+    }
+
+    /// Deletes a log that is not in use, or keeps it as a stray.
+    async fn release_log(&self, tp: TopicPartition, image: &ClusterImage, was_assigned: bool) {
+        let (logs, hints) = (Arc::clone(&self.shared.logs), self.hints.clone());
+        let copy = LocalCopy {
+            partition: tp,
+            was_assigned,
+            last_epoch: logs.get(tp).and_then(|log| log.latest_epoch()),
+        };
+        let decision = decide_copy(image, self.shared.broker, copy);
+        let is_reassigned = was_assigned && image.partition(tp).is_some();
+        let released = self.shared.run_for_metadata(move || {
+            if let Some(hints) = hints
+                && let Err(error) = hints.remove(tp)
+            {
+                tracing::debug!(%error, "high-watermark hint not removed");
+            }
+            if decision.removes() {
+                tracing::info!(%tp, reason = ?decision, "deleting the replica");
+                logs.delete(tp)
+            } else if is_reassigned {
+                tracing::info!(%tp, "the replica was reassigned; it is kept until the other replicas are in sync");
+                logs.mark_reassigned(tp)
+            } else {
+                tracing::warn!(%tp, "the metadata does not know this replica: put aside as stray");
+                logs.mark_stray(tp)
+            }
+        });
+        match released.await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::error!(%tp, %error, "an unassigned replica could not be renamed"),
+            Err(busy) => tracing::error!(%tp, %busy, "an unassigned replica could not be renamed"),
+        }
+    }
+
+    /// Removes the strays that `image` allows to be removed.
+    pub(super) async fn remove_obsolete_strays(&self, image: &ClusterImage) {
+        let mut deleted_topics = BTreeSet::<TopicId>::new();
+        let mut moved = Vec::new();
+        for log in self.shared.logs.aside() {
+            let Some(topic) = log.topic_id else { continue };
+            let copy = LocalCopy {
+                // Without a partition number, only the deletion of the topic can apply.
+                partition: TopicPartition::new(topic, log.partition.unwrap_or_default()),
+                was_assigned: log.reason == AsideReason::Reassigned && log.partition.is_some(),
+                last_epoch: log.last_epoch,
+            };
+            match decide_copy(image, self.shared.broker, copy) {
+                CopyDecision::TopicDeleted => drop(deleted_topics.insert(topic)),
+                CopyDecision::ReplicatedElsewhere => moved.push(log.name),
+                CopyDecision::Assigned | CopyDecision::KeepAsStray => {}
+            }
+        }
+        if deleted_topics.is_empty() && moved.is_empty() {
+            return;
+        }
+        let logs = Arc::clone(&self.shared.logs);
+        let removed = self.shared.run_for_metadata(move || {
+            for topic in deleted_topics {
+                if let Err(error) = logs.topic_deleted(topic) {
+                    tracing::error!(%topic, %error, "the stray replicas of a deleted topic could not be removed");
+                }
+            }
+            for name in moved {
+                if let Err(error) = logs.remove_aside(&name) {
+                    tracing::warn!(name, %error, "the copy of a reassigned replica could not be removed");
+                }
+            }
+        });
+        if let Err(busy) = removed.await {
+            tracing::warn!(%busy, "obsolete stray replicas were not removed; retrying with the next metadata change");
+        }
+    }
+}

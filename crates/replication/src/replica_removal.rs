@@ -1,0 +1,134 @@
+//! The one decision on whether a broker may remove its copy of a partition.
+//!
+//! It depends only on the current image and on the copy, and not on how the broker came to see that image. Absence from the
+//! metadata is never enough: the metadata may lag, or may have lost entries in a recovery.
+
+use metadata::ClusterImage;
+use protocol::{BrokerId, LeaderEpoch, TopicPartition};
+
+/// A copy of a partition on a broker's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LocalCopy {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// Whether an earlier state of the current metadata log assigned this copy to the broker. If it did not, the other replicas
+    /// may never have seen the copy's records, however well they are in sync with each other.
+    pub was_assigned: bool,
+    /// The leader epoch of the copy's last record.
+    pub last_epoch: Option<LeaderEpoch>,
+}
+
+/// What a broker does with a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyDecision {
+    /// The metadata assigns the partition to this broker.
+    Assigned,
+    /// The copy is not used, and stays on disk.
+    KeepAsStray,
+    /// The topic was deleted: remove the copy.
+    TopicDeleted,
+    /// The partition was reassigned and is fully replicated on other brokers: remove the copy.
+    ReplicatedElsewhere,
+}
+
+impl CopyDecision {
+    /// Whether the copy is removed.
+    pub fn removes(self) -> bool {
+        matches!(self, Self::TopicDeleted | Self::ReplicatedElsewhere)
+    }
+}
+
+/// Decides what `broker` does with `copy`.
+pub fn decide_copy(image: &ClusterImage, broker: BrokerId, copy: LocalCopy) -> CopyDecision {
+    if image.is_topic_deleted(copy.partition.topic_id) {
+        return CopyDecision::TopicDeleted;
+    }
+    let Some(record) = image.partition(copy.partition) else {
+        return CopyDecision::KeepAsStray;
+    };
+    if record.replicas.contains(&broker) {
+        return CopyDecision::Assigned;
+    }
+    let fully_replicated =
+        record.leader.is_some() && record.replicas.iter().all(|id| record.isr.contains(id));
+    if copy.was_assigned && fully_replicated && copy.last_epoch <= Some(record.leader_epoch) {
+        CopyDecision::ReplicatedElsewhere
+    } else {
+        CopyDecision::KeepAsStray
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::{PartitionRegistration, records};
+    use protocol::grpc::v1::RemoveTopicRecord;
+    use protocol::grpc::v1::metadata_record::Record;
+    use protocol::{DirectoryId, PartitionEpoch, PartitionIndex, TopicId};
+
+    use super::*;
+
+    const ME: BrokerId = BrokerId(1);
+
+    fn image(tp: TopicPartition, replicas: &[i32], isr: &[i32]) -> ClusterImage {
+        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
+        let partition = PartitionRegistration {
+            replicas: ids(replicas),
+            directories: vec![DirectoryId::ZERO; replicas.len()],
+            isr: ids(isr),
+            elr: Vec::new(),
+            leader: isr.first().copied().map(BrokerId),
+            leader_epoch: LeaderEpoch(7),
+            partition_epoch: PartitionEpoch(9),
+            adding: Vec::new(),
+            removing: Vec::new(),
+        };
+        let made = [
+            records::topic_record(tp.topic_id, &"t".parse().expect("a name")),
+            records::partition_record(tp, &partition),
+        ];
+        ClusterImage::default().speculate(&made).expect("fits")
+    }
+
+    fn copy() -> LocalCopy {
+        LocalCopy {
+            partition: TopicPartition::new(TopicId::random(), PartitionIndex(0)),
+            was_assigned: true,
+            last_epoch: Some(LeaderEpoch(7)),
+        }
+    }
+
+    #[test]
+    fn a_missing_topic_is_kept_and_a_deleted_one_is_removed() {
+        let copy = copy();
+        let decide = |image: &ClusterImage| decide_copy(image, ME, copy);
+        assert_eq!(decide(&ClusterImage::default()), CopyDecision::KeepAsStray);
+        let known = image(copy.partition, &[1], &[1]);
+        assert_eq!(decide(&known), CopyDecision::Assigned);
+        let removal = records::record(Record::RemoveTopic(RemoveTopicRecord {
+            topic_id: copy.partition.topic_id.to_vec().into(),
+        }));
+        let deleted = known.speculate(&[removal]).expect("fits");
+        assert_eq!(decide(&deleted), CopyDecision::TopicDeleted);
+    }
+
+    #[test]
+    fn a_moved_copy_is_removed_only_when_its_successors_are_all_in_sync() {
+        let copy = copy();
+        let removes = |copy: LocalCopy, replicas, isr| {
+            decide_copy(&image(copy.partition, replicas, isr), ME, copy).removes()
+        };
+        assert!(removes(copy, &[2, 3], &[2, 3]));
+        assert!(!removes(copy, &[2, 3], &[2]));
+        assert!(!removes(copy, &[2], &[]));
+        let forgotten_move = LocalCopy {
+            was_assigned: false,
+            ..copy
+        };
+        assert!(!removes(forgotten_move, &[2, 3], &[2, 3]));
+        let newer_than_the_metadata = LocalCopy {
+            last_epoch: Some(LeaderEpoch(8)),
+            ..copy
+        };
+        assert!(!removes(newer_than_the_metadata, &[2, 3], &[2, 3]));
+    }
+}
