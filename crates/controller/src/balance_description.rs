@@ -36,8 +36,8 @@ pub(crate) fn describe(balance: &Balance, image: &ClusterImage) -> v1::Balance {
             topic: name(stuck.partition)?,
             partition: stuck.partition.partition.get(),
             broker_id: stuck.broker.get(),
-            why: stuck.why.to_owned(),
-            next_step: String::new(),
+            why: stuck.why.to_string(),
+            next_step: stuck.why.next_step(),
         })
     });
     v1::Balance {
@@ -45,6 +45,7 @@ pub(crate) fn describe(balance: &Balance, image: &ClusterImage) -> v1::Balance {
         drained: ids(&balance.drained),
         moves: moves.collect(),
         stuck: stuck.collect(),
-        ..Default::default()
+        unregistered: ids(&balance.unregistered),
+        pinned_partitions: balance.pinned_partitions as u64,
     }
 }

@@ -310,17 +310,19 @@ impl Controller for ControllerService {
         &self,
         _request: Request<DescribeBalanceRequest>,
     ) -> Result<Response<DescribeBalanceReply>, Status> {
-        if !self.active.borrow().is_self {
-            return Ok(Response::new(DescribeBalanceReply {
-                header: Some(self.not_active(&CallError::NotController)),
-                balance: None,
-            }));
-        }
-        let image = self.images.borrow().clone();
-        let balance = balance_description::describe(&self.balance.borrow(), &image);
+        // Computed now rather than in the last round, so that it covers a reassignment that was just accepted.
+        let (header, stalled) = self
+            .decide(|view| Ok(Outcome::unchanged(decisions::stalled_reassignments(view))))
+            .await?;
+        let balance = stalled.map(|stalled| {
+            let mut balance = self.balance.borrow().clone();
+            balance.add_stalled(stalled);
+            let image = self.images.borrow().clone();
+            balance_description::describe(&balance, &image)
+        });
         Ok(Response::new(DescribeBalanceReply {
-            header: Some(header(decisions::success(), Offset(-1))),
-            balance: Some(balance),
+            header: Some(header),
+            balance,
         }))
     }
 

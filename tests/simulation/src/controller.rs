@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use controller::decisions::{
-    self, Balancer, FullDirectories, Now, Outcome, ProbeResult, ReplicaLimits, SessionAction, SessionId,
+    self, Balancer, DiskUsage, Now, Outcome, ProbeResult, ReplicaLimits, SessionAction, SessionId,
     SessionTracker, View,
 };
 use metadata::{BrokerRegistration, ClusterImage, configs::NodeDefaults, records};
@@ -152,6 +152,7 @@ impl Active {
             image: &self.speculative,
             defaults: &self.defaults,
             replica_limits: ReplicaLimits::none(),
+            disks: DiskUsage::unknown(),
         });
         self.take(records, waiting(reply), context);
     }
@@ -209,6 +210,7 @@ impl Active {
                         image: &self.speculative,
                         defaults: &self.defaults,
                         replica_limits: ReplicaLimits::none(),
+                        disks: DiskUsage::unknown(),
                     };
                     if let Ok(outcome) = decisions::unfence(view, broker, epoch) {
                         self.take(outcome.records, Waiting::Nobody, context);
@@ -290,7 +292,7 @@ impl Active {
         let (now, mut begun) = (context.now, 0);
         self.decide(
             context,
-            |view| balancer.tick(view, &FullDirectories::default(), Now(now), now),
+            |view| balancer.tick(view, Now(now), now),
             |moves| {
                 begun = moves.len() as u64;
                 Waiting::Nobody
@@ -374,6 +376,7 @@ impl Active {
             image: &self.speculative,
             defaults: &self.defaults,
             replica_limits: ReplicaLimits::none(),
+            disks: DiskUsage::unknown(),
         };
         let decided = decisions::register(view, &request, BrokerEpoch(next), rival);
         match decided {
@@ -415,6 +418,7 @@ impl Active {
             image: &self.speculative,
             defaults: &self.defaults,
             replica_limits: ReplicaLimits::none(),
+            disks: DiskUsage::unknown(),
         }
     }
 
@@ -433,6 +437,7 @@ impl Active {
             image: &self.speculative,
             defaults: &self.defaults,
             replica_limits: ReplicaLimits::none(),
+            disks: DiskUsage::unknown(),
         };
         match decisions::alter_partitions(view, request) {
             Ok(Outcome { records, reply }) => {

@@ -198,6 +198,7 @@ fn what_an_eligible_replica_lacks_is_not_acknowledged_by_the_old_minimum() {
         image,
         defaults: &defaults,
         replica_limits: ReplicaLimits::none(),
+        disks: decisions::DiskUsage::unknown(),
     };
     let raised = decisions::alter_configs(decide(&before), &raise_minimum());
     let raised = before.speculate(&raised.records).expect("it fits");

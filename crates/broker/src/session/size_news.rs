@@ -1,5 +1,5 @@
-//! Which sizes of replicas the controller is told, for it to even out the brokers' disks: rarely, and those that have
-//! changed much.
+//! Which replica sizes the controller is sent. It needs them to find a disk that a replica fits on, and to even out
+//! disks. Only sizes that have changed noticeably are sent.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -8,12 +8,13 @@ use protocol::TopicPartition;
 use protocol::grpc::v1::{ReplicaBytes, SizedReplica};
 use tokio::time::Instant;
 
-/// Between two looks.
-const LOOK_EVERY: Duration = Duration::from_secs(30);
+/// Sizes are read this often, plus [`INTERVAL_PER_REPLICA`]: reading them takes every log's lock.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+const INTERVAL_PER_REPLICA: Duration = Duration::from_micros(300);
 /// A change of less than that is none.
-const MUCH: u64 = 64 << 20;
-/// Nor is one of less than this part of the replica.
-const PART: u64 = 10;
+const MUCH: u64 = 256 << 10;
+/// Nor is one of less than this part of the replica. The controller allows for this error.
+const PART: u64 = 20;
 /// Replicas of one message; the others follow with the next ones.
 const AT_ONCE: usize = 10_000;
 
@@ -45,8 +46,13 @@ impl SizeNews {
         };
         let mut changed: Vec<_> = sizes.iter().copied().filter(has_changed).chain(gone).collect();
         let is_all = changed.len() <= AT_ONCE;
-        changed.truncate(AT_ONCE);
-        self.look_at = Some(if is_all { now + LOOK_EVERY } else { now });
+        if !is_all {
+            // The largest matter most to a new controller that is about to place replicas.
+            changed.sort_unstable_by_key(|&(_, size)| std::cmp::Reverse(size));
+            changed.truncate(AT_ONCE);
+        }
+        let interval = MIN_INTERVAL + INTERVAL_PER_REPLICA * u32::try_from(sizes.len()).unwrap_or(u32::MAX);
+        self.look_at = Some(if is_all { now + interval } else { now });
         for &(tp, size) in &changed {
             if size == 0 {
                 self.told.remove(&tp);
@@ -88,12 +94,12 @@ mod tests {
                 .collect();
             Some((told.anew, told.total >> 20, changed))
         };
-        let first = tell(&[of(0, 2_000), of(1, 3)], Duration::ZERO);
-        assert_eq!(first, Some((true, 2_003, vec![(0, 2_000)])));
-        assert_eq!(tell(&[of(0, 9_000)], LOOK_EVERY / 2), None, "it is too soon");
-        let little = tell(&[of(0, 2_100), of(1, 90)], LOOK_EVERY / 2);
-        assert_eq!(little, Some((false, 2_190, vec![(1, 90)])));
-        let gone = tell(&[of(1, 90)], LOOK_EVERY);
-        assert_eq!(gone, Some((false, 90, vec![(0, 0)])));
+        let first = tell(&[of(0, 2_000), of(1, 0)], Duration::ZERO);
+        assert_eq!(first, Some((true, 2_000, vec![(0, 2_000)])));
+        assert_eq!(tell(&[of(0, 9_000)], MIN_INTERVAL / 2), None, "it is too soon");
+        let little = tell(&[of(0, 2_050), of(1, 1)], MIN_INTERVAL);
+        assert_eq!(little, Some((false, 2_051, vec![(1, 1)])));
+        let gone = tell(&[of(1, 1)], MIN_INTERVAL * 2);
+        assert_eq!(gone, Some((false, 1, vec![(0, 0)])));
     }
 }

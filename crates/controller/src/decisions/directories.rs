@@ -48,7 +48,15 @@ impl Filling {
     /// The directory with the fewest replicas, the first of several, counting one more there; the id of
     /// all zeroes where there is none.
     pub(super) fn take_emptiest(&mut self) -> DirectoryId {
-        let emptiest = self.0.iter_mut().min_by_key(|(_, replicas)| *replicas);
+        self.take_best(|_| ())
+    }
+
+    /// [`Self::take_emptiest`] among the directories with the lowest `rank`.
+    pub(super) fn take_best<R: Ord>(&mut self, rank: impl Fn(DirectoryId) -> R) -> DirectoryId {
+        let emptiest = self
+            .0
+            .iter_mut()
+            .min_by_key(|(id, replicas)| (rank(*id), *replicas));
         emptiest.map_or(DirectoryId::ZERO, |(id, replicas)| {
             *replicas += 1;
             *id

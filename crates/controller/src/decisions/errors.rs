@@ -155,7 +155,9 @@ pub enum ReassignmentError {
         wanted: usize,
     },
     /// There are not as many brokers.
-    #[error("a partition cannot have {0} replicas here: it takes as many brokers that are alive")]
+    #[error(
+        "a partition cannot have {0} replicas here: it takes as many brokers that are alive and have space for it"
+    )]
     Unplaceable(i32),
     /// A broker has no room.
     #[error(transparent)]

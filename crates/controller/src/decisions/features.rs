@@ -251,6 +251,7 @@ mod tests {
             image,
             defaults: &defaults,
             replica_limits: ReplicaLimits::none(),
+            disks: crate::decisions::DiskUsage::unknown(),
         };
         let survey = (101..).map(BrokerId).zip(nodes.iter().cloned()).collect();
         let outcome = update_features(view, request, &survey);

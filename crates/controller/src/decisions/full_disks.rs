@@ -1,6 +1,6 @@
 //! Replicas on full disks: others lead and acknowledge in their place, where there are enough.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use metadata::{PartitionRegistration, configs::min_insync_replicas};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition, grpc::v1::MetadataRecord};
@@ -25,16 +25,14 @@ impl FullDirectories {
         true
     }
 
-    /// Brokers that have one.
-    pub fn brokers(&self) -> BTreeSet<BrokerId> {
-        self.0.keys().copied().collect()
+    pub(super) fn contains(&self, broker: BrokerId, directory: DirectoryId) -> bool {
+        self.0.get(&broker).is_some_and(|full| full.contains(&directory))
     }
 
     /// Whether the broker's replica lies in one.
     pub(super) fn holds(&self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
         let directory = partition.directory_of(broker);
-        let full = self.0.get(&broker);
-        directory.is_some_and(|directory| full.is_some_and(|full| full.contains(&directory)))
+        directory.is_some_and(|directory| self.contains(broker, directory))
     }
 }
 

@@ -22,11 +22,13 @@ mod brokers;
 mod cluster_clock;
 mod configs;
 mod directories;
+mod disk_usage;
 mod drain;
 mod elections;
 mod errors;
 mod features;
 mod found_directories;
+mod free_space;
 mod full_disks;
 mod partition_change;
 mod placement;
@@ -41,13 +43,14 @@ mod topics;
 
 pub use acls::{MAX_ACCESS_CHANGES, create_acls, delete_acls};
 pub use alter_partition::alter_partitions;
-pub use balancer::{Absent, Balance, Balancer, Move, Reason, Stuck};
+pub use balancer::{Absent, Balance, Balancer, Move, Obstacle, Reason, Stuck, stalled_reassignments};
 pub use brokers::{
     Registered, begin_controlled_shutdown, fail_replicas, fence, may_shut_down, register, unfence, unregister,
 };
 pub use cluster_clock::ClusterClock;
 pub use configs::{alter_configs, publish_agreed_defaults};
 pub use directories::{assign_directories, fail_directories};
+pub use disk_usage::DiskUsage;
 pub use drain::{drain, resume};
 pub use elections::{elect_leaders, rebalance_leaders, recover_partitions};
 pub use errors::{
@@ -80,6 +83,8 @@ pub struct View<'a> {
     pub defaults: &'a NodeDefaults,
     /// What brokers have room for.
     pub replica_limits: &'a ReplicaLimits,
+    /// Replica sizes and free disk space.
+    pub disks: &'a DiskUsage,
 }
 
 /// What was decided: the records to commit, and what to answer once they are.

@@ -2,7 +2,7 @@
 //! whether a reassignment is complete (KIP-455), whether anything changes at all.
 
 use metadata::{
-    BrokerRegistration, PartitionRegistration,
+    AssignmentOrigin, BrokerRegistration, PartitionRegistration,
     configs::{min_insync_replicas, unclean_leader_election},
     records,
 };
@@ -43,6 +43,8 @@ pub(super) struct PartitionChange<'a> {
     /// Who is being taken out: where its replica lies is said by who takes it out.
     leaving: Option<BrokerId>,
     election: Election,
+    /// Who chose the target replicas, if this change says so.
+    origin: Option<AssignmentOrigin>,
 }
 
 impl<'a> PartitionChange<'a> {
@@ -59,6 +61,7 @@ impl<'a> PartitionChange<'a> {
             lost: Vec::new(),
             leaving: None,
             election: Election::AsConfigured,
+            origin: None,
         })
     }
 
@@ -94,6 +97,12 @@ impl<'a> PartitionChange<'a> {
     /// Moves replicas to these directories.
     pub(super) fn with_directories(mut self, directories: Vec<DirectoryId>) -> Self {
         self.new.directories = directories;
+        self
+    }
+
+    /// Records who chose the target replicas. A different origin is a change even if the replicas stay the same.
+    pub(super) fn with_origin(mut self, origin: AssignmentOrigin) -> Self {
+        self.origin = Some(origin);
         self
     }
 
@@ -334,7 +343,8 @@ impl<'a> PartitionChange<'a> {
     /// new leader epoch.
     fn difference(self, unclean: bool) -> Option<(PartitionRegistration, MetadataRecord)> {
         let Self { old, mut new, tp, .. } = self;
-        if new == *old {
+        let recorded = self.view.image.assignment_origins.get(&tp);
+        if new == *old && self.origin.as_ref().is_none_or(|origin| Some(origin) == recorded) {
             return None;
         }
         let leaves = old.replicas.iter().any(|id| !new.replicas.contains(id));
@@ -363,7 +373,7 @@ impl<'a> PartitionChange<'a> {
             removing_replicas: changed(&new.removing, &old.removing),
             directories: directories.iter().map(|id| id.to_vec().into()).collect(),
             unclean,
-            origin: None,
+            origin: self.origin.as_ref().map(AssignmentOrigin::to_record),
         };
         Some((new, records::record(Record::PartitionChange(change))))
     }

@@ -5,7 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::configs::is_drained;
 use protocol::{BrokerId, DirectoryId};
 
-use super::{View, directories::Filling};
+use super::{
+    View,
+    directories::Filling,
+    free_space::{Fit, FreeSpace},
+};
 
 /// A partition cannot be placed on the brokers that there are.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -33,9 +37,11 @@ pub enum NotEnoughBrokers {
 /// their partitions.
 ///
 /// A broker that is down counts, as in Kafka: a restart must not keep topics from being created. It never
-/// is the first replica, and in a rack it comes after the live ones. One that is drained gets nothing.
+/// is the first replica, and in a rack it comes after the live ones. One that is drained gets nothing. One
+/// whose disks are full comes after the others in the same way.
 #[derive(Debug)]
-pub struct Placer {
+pub struct Placer<'a> {
+    pub(super) space: FreeSpace<'a>,
     brokers: Vec<Candidate>,
     directories: BTreeMap<BrokerId, Filling>,
     seed: u64,
@@ -47,6 +53,8 @@ struct Candidate {
     rack: Option<String>,
     /// Neither fenced nor shutting down.
     live: bool,
+    /// No log directory has space for even an empty replica.
+    full: bool,
     /// In the whole cluster.
     total: Load,
 }
@@ -57,9 +65,10 @@ struct Load {
     replicas: usize,
 }
 
-impl Placer {
+impl<'a> Placer<'a> {
     /// Begins with what every broker of the view holds. The same view and seed give the same placement.
-    pub fn new(view: View<'_>, seed: u64) -> Self {
+    pub fn new(view: View<'a>, seed: u64) -> Self {
+        let space = FreeSpace::new(view);
         let image = view.image;
         let total = |id: BrokerId| Load {
             leaders: image.replica_counts.preferred_leader_of(id),
@@ -78,6 +87,7 @@ impl Placer {
                     id: broker.id,
                     rack: broker.rack.clone(),
                     live: broker.is_eligible(),
+                    full: space.fit(broker.id, 0) == Fit::TooLarge,
                     total: total(broker.id),
                 })
                 .collect(),
@@ -85,6 +95,7 @@ impl Placer {
                 .values()
                 .map(|broker| (broker.id, Filling::new(&broker.log_dirs, filled)))
                 .collect(),
+            space,
             seed,
         }
     }
@@ -112,69 +123,82 @@ impl Placer {
             .collect())
     }
 
-    /// The replicas of a partition that has `held` and is to have `count` of them, in their order; `None` where the live
-    /// brokers are too few. Those that are kept are whoever `is_whole`, as far as there are enough of them; one that is
-    /// new goes to a rack that the partition is not in yet, where there is one, and there to the broker that holds the
-    /// least.
+    /// The replicas of a partition of `size` bytes that has `held` and is to have `count`, in their order; `None` if
+    /// too few live brokers have space for it.
+    ///
+    /// Replicas that are not `in_sync` are dropped first, then those that share a rack. A new one goes to a rack that the
+    /// partition is not in yet, even if that rack's brokers are down, and there to the broker with the fewest replicas.
     pub fn resize(
         &mut self,
         held: &[BrokerId],
         count: usize,
-        is_whole: impl Fn(BrokerId) -> bool,
+        size: u64,
+        in_sync: impl Fn(BrokerId) -> bool,
     ) -> Option<Vec<BrokerId>> {
         let mut replicas = held.to_vec();
         while replicas.len() > count {
-            let least = replicas.iter().rposition(|&id| !is_whole(id));
-            replicas.remove(least.unwrap_or(replicas.len() - 1));
+            let shares_rack = |id: BrokerId| {
+                let mut others = replicas.iter().filter(|&&other| other != id);
+                others.any(|&other| self.rack_of(other) == self.rack_of(id))
+            };
+            let dropped = replicas
+                .iter()
+                .copied()
+                .max_by_key(|&id| (!in_sync(id), shares_rack(id)));
+            replicas.retain(|&id| Some(id) != dropped);
         }
         while replicas.len() < count {
-            replicas.push(self.another(&replicas, None)?);
+            replicas.push(self.another(&replicas, size)?);
         }
         Some(replicas)
     }
 
-    /// These brokers are nobody's replacement.
-    #[must_use]
-    pub fn sparing(mut self, brokers: &BTreeSet<BrokerId>) -> Self {
-        for broker in &mut self.brokers {
-            broker.live &= !brokers.contains(&broker.id);
-        }
-        self
-    }
-
-    /// Who may take the place of the replica at this position; `None` where every live broker has one.
-    pub fn replacement(&mut self, replicas: &[BrokerId], position: usize) -> Option<BrokerId> {
-        self.another(replicas, replicas.get(position).copied())
-    }
-
-    /// The best live broker that is not among `replicas`, of which one is about to leave.
-    fn another(&mut self, replicas: &[BrokerId], leaving: Option<BrokerId>) -> Option<BrokerId> {
-        let staying = replicas.iter().filter(|&&id| Some(id) != leaving);
-        let racks: BTreeSet<_> = staying.map(|&id| self.rack_of(id)).collect();
-        let seed = self.seed;
-        let free = self
+    /// The best broker for one more replica of `size` bytes.
+    fn another(&mut self, replicas: &[BrokerId], size: u64) -> Option<BrokerId> {
+        let racks: BTreeSet<_> = replicas.iter().map(|&id| self.rack_of(id)).collect();
+        let free: Vec<_> = self
             .brokers
-            .iter_mut()
-            .filter(|broker| broker.live && !replicas.contains(&broker.id));
-        let best = free.min_by_key(|broker| {
-            let chance = mix(seed ^ u64::from(broker.id.get().unsigned_abs()));
-            (racks.contains(&broker.rack), broker.total.replicas, chance)
+            .iter()
+            .filter(|broker| !replicas.contains(&broker.id))
+            .map(|broker| (broker, self.space.fit(broker.id, size)))
+            .filter(|(_, fit)| *fit != Fit::TooLarge)
+            .collect();
+        if !free.iter().any(|(broker, _)| broker.live) {
+            return None;
+        }
+        let (best, _) = free.into_iter().min_by_key(|(broker, fit)| {
+            let rack_taken = racks.contains(&broker.rack.as_deref());
+            let chance = self.tie_break(broker.id);
+            (rack_taken, !broker.live, *fit, broker.total.replicas, chance)
         })?;
-        best.total.replicas += 1;
-        Some(best.id)
+        let id = best.id;
+        self.brokers
+            .iter_mut()
+            .find(|broker| broker.id == id)?
+            .total
+            .replicas += 1;
+        Some(id)
     }
 
-    fn rack_of(&self, id: BrokerId) -> Option<String> {
+    /// Orders equally good brokers by the seed.
+    pub(super) fn tie_break(&self, broker: BrokerId) -> u64 {
+        mix(self.seed ^ u64::from(broker.get().unsigned_abs()))
+    }
+
+    fn rack_of(&self, id: BrokerId) -> Option<&str> {
         let broker = self.brokers.iter().find(|broker| broker.id == id)?;
-        broker.rack.clone()
+        broker.rack.as_deref()
     }
 
-    /// The online directory of the broker with the fewest replicas, the first of several as in Kafka,
-    /// counting one more there; the id of all zeroes where the broker has none.
-    pub fn directory(&mut self, broker: BrokerId) -> DirectoryId {
-        self.directories
-            .get_mut(&broker)
-            .map_or(DirectoryId::ZERO, Filling::take_emptiest)
+    /// Assigns a new replica of `size` bytes to one of the broker's online directories: among those where it fits
+    /// best, the first with the fewest replicas, as in Kafka. The id of all zeroes if the broker has none.
+    pub fn directory(&mut self, broker: BrokerId, size: u64) -> DirectoryId {
+        let Some(filling) = self.directories.get_mut(&broker) else {
+            return DirectoryId::ZERO;
+        };
+        let directory = filling.take_best(|id| self.space.fit_in(broker, id, size));
+        self.space.reserve(broker, directory, size);
+        directory
     }
 
     /// Each broker's share of the topic, in the order of `brokers`.
@@ -215,6 +239,7 @@ impl Placer {
                     (
                         false,
                         false,
+                        candidate.full,
                         own.leaders,
                         own.replicas,
                         total.leaders,
@@ -226,6 +251,7 @@ impl Placer {
                     (
                         rack_taken,
                         !candidate.live,
+                        candidate.full,
                         own.replicas,
                         total.replicas,
                         own.leaders,

@@ -4,13 +4,15 @@
 use std::collections::BTreeSet;
 
 use metadata::{
-    PartitionRegistration,
-    configs::{min_insync_replicas, unclean_leader_election},
+    AssignmentOrigin, PartitionRegistration,
+    configs::{is_drained, min_insync_replicas, unclean_leader_election},
 };
 use protocol::{
     BrokerId, TopicPartition,
     features::REASSIGNMENT,
-    grpc::v1::{AlterPartitionReassignmentsRequest, AlterReassignment, KafkaError, MetadataRecord},
+    grpc::v1::{
+        AlterPartitionReassignmentsRequest, AlterReassignment, KafkaError, MetadataRecord, MoveReason,
+    },
 };
 
 use super::{
@@ -18,8 +20,8 @@ use super::{
     partition_change::PartitionChange, success,
 };
 
-/// Decides on every partition of the request by itself. A target that the partition has, or is on its way to, is a
-/// success without a record.
+/// Decides on every partition of the request by itself. The brokers of a target are pinned, so that the balancer
+/// leaves them alone. Repeating a request is a success without a record.
 pub fn alter_reassignments(
     view: View<'_>,
     request: &AlterPartitionReassignmentsRequest,
@@ -63,11 +65,22 @@ fn alter(
     tp: TopicPartition,
     wish: &AlterReassignment,
     allow_replication_factor_change: bool,
-    placer: &mut Placer,
+    placer: &mut Placer<'_>,
 ) -> Result<Option<MetadataRecord>, ReassignmentError> {
-    let target: Vec<_> = match &wish.target {
-        Some(target) => target.ids.iter().copied().map(BrokerId).collect(),
-        None if wish.replication_factor != 0 => resized(view, tp, wish.replication_factor, placer)?,
+    if wish.unpin {
+        return unpin(view, tp);
+    }
+    let (target, pinned) = match &wish.target {
+        Some(target) => {
+            let target: Vec<_> = target.ids.iter().copied().map(BrokerId).collect();
+            (target.clone(), target)
+        }
+        None if wish.replication_factor != 0 => {
+            // The operator chooses a number, not brokers.
+            let origin = view.image.assignment_origins.get(&tp);
+            let pinned = origin.map(|origin| origin.pinned.clone()).unwrap_or_default();
+            (resized(view, tp, wish.replication_factor, placer)?, pinned)
+        }
         None => return cancel(view, tp),
     };
     if !allow_replication_factor_change {
@@ -80,7 +93,37 @@ fn alter(
             return Err(ReassignmentError::ReplicationFactor { now, wanted });
         }
     }
-    reassign(view, tp, &target, placer)
+    check_level(view)?;
+    let partition = view
+        .image
+        .partition(tp)
+        .ok_or(ReassignmentError::UnknownPartition)?;
+    if wish.target.is_some() {
+        check_named_brokers(view, partition, &target)?;
+    } else if partition.target() == target {
+        return Ok(None);
+    }
+    reassign(view, tp, &target, by_operator(pinned), placer)
+}
+
+fn by_operator(pinned: Vec<BrokerId>) -> AssignmentOrigin {
+    AssignmentOrigin {
+        reason: MoveReason::Operator,
+        pinned,
+    }
+}
+
+/// Lets the balancer move the partition's replicas again.
+fn unpin(view: View<'_>, tp: TopicPartition) -> Result<Option<MetadataRecord>, ReassignmentError> {
+    let change = PartitionChange::of(view, tp).ok_or(ReassignmentError::UnknownPartition)?;
+    let Some(origin) = view.image.assignment_origins.get(&tp) else {
+        return Ok(None);
+    };
+    let unpinned = AssignmentOrigin {
+        reason: origin.reason,
+        pinned: Vec::new(),
+    };
+    Ok(change.with_origin(unpinned).record(|id| view.is_eligible(id)))
 }
 
 /// The partition's replicas with so many of them.
@@ -88,7 +131,7 @@ fn resized(
     view: View<'_>,
     tp: TopicPartition,
     factor: i32,
-    placer: &mut Placer,
+    placer: &mut Placer<'_>,
 ) -> Result<Vec<BrokerId>, ReassignmentError> {
     let partition = view
         .image
@@ -96,7 +139,8 @@ fn resized(
         .ok_or(ReassignmentError::UnknownPartition)?;
     let is_whole = |id| partition.isr.contains(&id);
     let count = usize::try_from(factor).ok().filter(|&count| count > 0);
-    let target = count.and_then(|count| placer.resize(&partition.target(), count, is_whole));
+    let size = view.disks.partition_size(tp, partition);
+    let target = count.and_then(|count| placer.resize(&partition.target(), count, size, is_whole));
     target.ok_or(ReassignmentError::Unplaceable(factor))
 }
 
@@ -105,16 +149,19 @@ pub(super) fn reassign(
     view: View<'_>,
     tp: TopicPartition,
     target: &[BrokerId],
-    placer: &mut Placer,
+    origin: AssignmentOrigin,
+    placer: &mut Placer<'_>,
 ) -> Result<Option<MetadataRecord>, ReassignmentError> {
     check_level(view)?;
     let change = PartitionChange::of(view, tp).ok_or(ReassignmentError::UnknownPartition)?;
     check_target(view, change.old(), target)?;
-    if change.old().target() == target {
-        return Ok(None);
-    }
-    let change = change.reassigned_to(target, |broker| placer.directory(broker));
-    Ok(change.record(|id| view.is_eligible(id)))
+    let size = view.disks.partition_size(tp, change.old());
+    let change = if change.old().target() == target {
+        change
+    } else {
+        change.reassigned_to(target, |broker| placer.directory(broker, size))
+    };
+    Ok(change.with_origin(origin).record(|id| view.is_eligible(id)))
 }
 
 fn check_level(view: View<'_>) -> Result<(), ReassignmentError> {
@@ -122,6 +169,27 @@ fn check_level(view: View<'_>) -> Result<(), ReassignmentError> {
         REASSIGNMENT.. => Ok(()),
         level => Err(ReassignmentError::Level(level)),
     }
+}
+
+/// Rejects brokers that the balancer would replace at once. One that is down may be named, as in Kafka: it gets its
+/// copy when it is back.
+fn check_named_brokers(
+    view: View<'_>,
+    partition: &PartitionRegistration,
+    target: &[BrokerId],
+) -> Result<(), ReassignmentError> {
+    let reject = |why: String| Err(ReassignmentError::Assignment(why));
+    for &id in target {
+        if !view.image.brokers.contains_key(&id) {
+            return reject(format!("broker {id} is not registered"));
+        }
+        if is_drained(view.image, id) && !partition.target().contains(&id) {
+            return reject(format!(
+                "broker {id} is drained and takes no replicas; run `ottla brokers resume {id}` first"
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn check_target(
@@ -135,10 +203,6 @@ fn check_target(
     }
     if target.iter().collect::<BTreeSet<_>>().len() != target.len() {
         return refuse("a broker is named twice".to_owned());
-    }
-    // One that is down may be named, as in Kafka: it gets its copy when it is back.
-    if let Some(unknown) = target.iter().find(|id| !view.image.brokers.contains_key(*id)) {
-        return refuse(format!("broker {unknown} is not registered"));
     }
     let new = target
         .iter()
@@ -171,7 +235,10 @@ fn cancel(view: View<'_>, tp: TopicPartition) -> Result<Option<MetadataRecord>, 
             listed(&staying)
         )));
     }
-    Ok(change.with_original().record(|id| view.is_eligible(id)))
+    Ok(change
+        .with_original()
+        .with_origin(by_operator(original))
+        .record(|id| view.is_eligible(id)))
 }
 
 fn listed(ids: &[BrokerId]) -> String {

@@ -42,6 +42,11 @@ impl ReplicaLimits {
         };
     }
 
+    /// Whether the broker can open the files of `replicas` replicas.
+    pub(super) fn allows(&self, broker: BrokerId, replicas: usize) -> bool {
+        self.0.get(&broker).is_none_or(|&limit| replicas <= limit)
+    }
+
     /// Whether there is room for new partitions with these replicas beside those of `image`.
     pub(super) fn check(
         &self,

@@ -275,7 +275,7 @@ fn repeated<T: Ord + Copy>(named: impl Iterator<Item = T>) -> BTreeSet<T> {
 struct Working<'a> {
     view: View<'a>,
     image: ClusterImage,
-    placer: Placer,
+    placer: Placer<'a>,
     records: Vec<MetadataRecord>,
     partitions: usize,
 }
@@ -431,7 +431,7 @@ impl<'a> Working<'a> {
                 .filter(|&id| self.view.is_eligible(id))
                 .collect();
             let mut partition = PartitionRegistration {
-                directories: replicas.iter().map(|&id| self.placer.directory(id)).collect(),
+                directories: replicas.iter().map(|&id| self.placer.directory(id, 0)).collect(),
                 replicas: replicas.clone(),
                 leader: isr.first().copied(),
                 isr,

@@ -2,43 +2,41 @@
 
 use std::collections::BTreeMap;
 
-use controller::decisions::{self, Balancer, FullDirectories, Now, Reason};
+use controller::decisions::{self, Balancer, Now, Reason};
 use metadata::ClusterImage;
 use protocol::{
     BrokerId, ErrorCode, TopicPartition,
     features::REASSIGNMENT,
     grpc::v1::{
-        AlterPartitionReassignmentsRequest, AlterReassignment, BrokerIds, PartitionRef, ReplicaBytes,
-        SizedReplica,
+        AlterPartitionReassignmentsRequest, AlterReassignment, BrokerIds, Heartbeat, PartitionRef,
+        ReplicaBytes, SizedReplica,
     },
 };
 
 use crate::cluster::{Cluster, b, code, dir};
 
-const DELAY: u64 = 60_000;
+pub(crate) const DELAY: u64 = 60_000;
 
-struct World {
-    cluster: Cluster,
-    balancer: Balancer,
-    full: FullDirectories,
-    now: Now,
+pub(crate) struct World {
+    pub(crate) cluster: Cluster,
+    pub(crate) balancer: Balancer,
+    pub(crate) now: Now,
 }
 
 impl World {
-    fn new(brokers: &[i32], rack: impl Fn(i32) -> &'static str) -> Self {
+    pub(crate) fn new(brokers: &[i32], rack: impl Fn(i32) -> &'static str) -> Self {
         let mut cluster = Cluster::with_brokers(brokers, rack);
         cluster.finalize(REASSIGNMENT);
         cluster.defaults(&[("ottla.replica.recovery.delay.ms", &DELAY.to_string())]);
         Self {
             cluster,
             balancer: Balancer::default(),
-            full: FullDirectories::default(),
             now: Now(0),
         }
     }
 
     /// Moves nothing that it need not.
-    fn without_evenness(mut self) -> Self {
+    pub(crate) fn without_evenness(mut self) -> Self {
         let delay = DELAY.to_string();
         let settings = [
             ("ottla.replica.recovery.delay.ms", delay.as_str()),
@@ -49,15 +47,15 @@ impl World {
     }
 
     /// Lets time pass, and says why anything moves.
-    fn tick(&mut self, millis: u64) -> Vec<Reason> {
+    pub(crate) fn tick(&mut self, millis: u64) -> Vec<Reason> {
         self.now = self.now.plus(millis);
-        let outcome = self.balancer.tick(self.cluster.view(), &self.full, self.now, 3);
+        let outcome = self.balancer.tick(self.cluster.view(), self.now, 3);
         let moves = self.cluster.commit(outcome);
         moves.iter().map(|moved| moved.reason).collect()
     }
 
     /// Every live replica catches up.
-    fn catch_up(&mut self) {
+    pub(crate) fn catch_up(&mut self) {
         for tp in partitions(&self.cluster.image) {
             let partition = self.cluster.partition(tp);
             let live = |id: &&BrokerId| {
@@ -85,7 +83,7 @@ impl World {
     }
 
     /// Goes on until nothing moves any more.
-    fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         for _ in 0..1_000 {
             if self.tick(1_000).is_empty() && self.cluster.image.reassigned.is_empty() {
                 return;
@@ -94,17 +92,17 @@ impl World {
         }
         panic!(
             "it never ends: {:?}",
-            self.balancer.report(&self.cluster.image, &self.full, self.now)
+            self.balancer.report(self.cluster.view(), self.now)
         );
     }
 
-    fn held(&self) -> BTreeMap<i32, usize> {
+    pub(crate) fn held(&self) -> BTreeMap<i32, usize> {
         let held = self.cluster.image.partitions_by_broker.iter();
         held.map(|(id, held)| (id.get(), held.len())).collect()
     }
 }
 
-fn partitions(image: &ClusterImage) -> Vec<TopicPartition> {
+pub(crate) fn partitions(image: &ClusterImage) -> Vec<TopicPartition> {
     let topics = image.topics.iter();
     topics
         .flat_map(|(&id, topic)| {
@@ -116,7 +114,7 @@ fn partitions(image: &ClusterImage) -> Vec<TopicPartition> {
         .collect()
 }
 
-fn fill(world: &mut World, count: usize, replicas: &[i32]) {
+pub(crate) fn fill(world: &mut World, count: usize, replicas: &[i32]) {
     for index in 0..count {
         let mut replicas = replicas.to_vec();
         let first = index % replicas.len();
@@ -148,7 +146,7 @@ fn replicas_of_a_broker_that_stays_away_are_built_elsewhere() {
 fn nothing_is_built_on_a_full_disk() {
     let mut world = World::new(&[1, 2, 3, 4, 5], |_| "").without_evenness();
     fill(&mut world, 6, &[1, 2, 3]);
-    world.full.tell(b(4), vec![dir(4)]);
+    world.cluster.disks.full.tell(b(4), vec![dir(4)]);
     world.tick(0);
     world.cluster.fence(2);
     world.tick(1);
@@ -319,8 +317,12 @@ fn tell_sizes(world: &mut World, large: &[TopicPartition], bytes: u64) -> BTreeM
             changed: sized.collect(),
             anew: true,
         };
-        world.balancer.hear_sizes(id, &told, world.now);
         totals.insert(id.get(), told.total);
+        let heartbeat = Heartbeat {
+            replica_bytes: Some(told),
+            ..Heartbeat::default()
+        };
+        world.cluster.disks.on_heartbeat(id, &heartbeat, world.now);
     }
     totals
 }
@@ -390,11 +392,26 @@ fn who_an_operator_has_made_the_preferred_leader_stays_it() {
         world.tick(minutes * 60_000 + 1);
         assert!(stay(&world), "after {minutes} minutes more");
     }
-    world.tick(120_000);
-    assert!(!stay(&world), "for an hour");
+    world.balancer = Balancer::default();
+    world.tick(24 * 3_600_000);
+    assert!(stay(&world), "a day and a controller failover later");
+    let unpin = |&tp: &TopicPartition| AlterReassignment {
+        target: None,
+        replication_factor: -1,
+        unpin: true,
+        ..to_first(tp, &[])
+    };
+    let request = AlterPartitionReassignmentsRequest {
+        partitions: others.iter().map(unpin).collect(),
+        allow_replication_factor_change: false,
+    };
+    let outcome = decisions::alter_reassignments(world.cluster.view(), &request, 1);
+    world.cluster.commit(outcome);
+    world.tick(1_000);
+    assert!(!stay(&world), "until the partitions are unpinned");
 }
 
-fn to_first(tp: TopicPartition, replicas: &[i32]) -> AlterReassignment {
+pub(crate) fn to_first(tp: TopicPartition, replicas: &[i32]) -> AlterReassignment {
     AlterReassignment {
         partition: Some(PartitionRef {
             topic_id: tp.topic_id.to_vec().into(),

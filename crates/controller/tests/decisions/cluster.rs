@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use controller::decisions::{self, Outcome, Registered, ReplicaLimits, View};
+use controller::decisions::{self, DiskUsage, Outcome, Registered, ReplicaLimits, View};
 use metadata::{ClusterImage, PartitionRegistration, configs::NodeDefaults, records};
 use protocol::{
     BrokerEpoch, BrokerId, ClaimId, DirectoryId, ErrorCode, IncarnationId, LeaderEpoch, Offset,
@@ -20,6 +20,7 @@ pub(crate) struct Cluster {
     pub(crate) image: ClusterImage,
     pub(crate) defaults: NodeDefaults,
     pub(crate) replica_limits: ReplicaLimits,
+    pub(crate) disks: DiskUsage,
     incarnations: u128,
     topics: u128,
 }
@@ -48,6 +49,7 @@ impl Cluster {
             image,
             defaults: NodeDefaults::default(),
             replica_limits: ReplicaLimits::default(),
+            disks: DiskUsage::default(),
             incarnations: 0,
             topics: 0,
         }
@@ -79,6 +81,7 @@ impl Cluster {
             image: &self.image,
             defaults: &self.defaults,
             replica_limits: &self.replica_limits,
+            disks: &self.disks,
         }
     }
 

@@ -8,6 +8,7 @@ mod cluster;
 mod configs;
 mod directories;
 mod full_disks;
+mod healing;
 mod histories;
 mod lost_and_found;
 mod placement;

@@ -1,7 +1,7 @@
-//! How long brokers have been away, on the active controller's clock: when their replicas are given up.
+//! How long brokers have been down, on the active controller's clock, and when their replicas are given up.
 //!
-//! A new controller counts from its beginning. A broker that comes and goes counts as away all the time, until it has
-//! stayed for half the delay.
+//! A new active controller starts counting again, except for brokers that its predecessor was already replacing. A
+//! broker that comes and goes counts as down all the time, until it has stayed for half the delay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,19 +9,36 @@ use std::time::Duration;
 use metadata::ClusterImage;
 use protocol::BrokerId;
 
-use super::{Absent, Now};
+use super::{Absent, Now, Obstacle, Reason, operators};
+
+/// How long an absence counts as brief if the recovery delay is turned off: the delay's default.
+const BRIEF_MS: u64 = 900_000;
+/// How long a copy waits for a destination that is down. Little is lost by starting it again elsewhere.
+const DESTINATION_TIMEOUT_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Absences {
     /// `None`: nobody's replicas are given up.
     delay_ms: Option<u64>,
     away: BTreeMap<BrokerId, Away>,
+    is_outage: bool,
+    has_observed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Away {
     since: Now,
     back_since: Option<Now>,
+    /// Its replicas are being replaced. Later failures of other brokers do not stop that.
+    given_up: bool,
+    /// The previous controller had already given it up.
+    inherited: bool,
+}
+
+/// Brokers that still have replicas assigned and are not registered.
+pub(super) fn unregistered(image: &ClusterImage) -> impl Iterator<Item = BrokerId> {
+    let holders = image.partitions_by_broker.keys().copied();
+    holders.filter(|id| !image.brokers.contains_key(id))
 }
 
 impl Absences {
@@ -29,15 +46,24 @@ impl Absences {
     pub(super) fn observe(&mut self, image: &ClusterImage, delay: Option<Duration>, now: Now) {
         self.delay_ms = delay.map(|delay| u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
         let settled_after = self.delay_ms.unwrap_or(0) / 2;
+        let inherited = if std::mem::replace(&mut self.has_observed, true) {
+            BTreeSet::new()
+        } else {
+            being_replaced(image)
+        };
         for broker in image.brokers.values() {
             if broker.fenced {
+                let inherited = inherited.contains(&broker.id);
                 let away = Away {
                     since: now,
                     back_since: None,
+                    given_up: inherited,
+                    inherited,
                 };
                 self.away.entry(broker.id).or_insert(away).back_since = None;
             } else if let Some(away) = self.away.get_mut(&broker.id) {
                 away.back_since.get_or_insert(now);
+                (away.given_up, away.inherited) = (false, false);
             }
         }
         self.away.retain(|id, away| {
@@ -46,16 +72,50 @@ impl Absences {
                 .is_some_and(|back| now >= back.plus(settled_after));
             image.brokers.contains_key(id) && !has_settled
         });
+        self.is_outage = self.detect_outage(image);
+        for away in self.away.values_mut().filter(|away| away.back_since.is_none()) {
+            let is_overdue = away.recovery_in_ms(self.delay_ms, now) == Some(0);
+            away.given_up = is_overdue && (away.given_up || !self.is_outage);
+        }
     }
 
-    /// Brokers whose replicas are to be built elsewhere. Nobody, while a third of all brokers are away, or all of a
-    /// rack: that is no failure of theirs, and copying so much would be one for the others.
-    pub(super) fn gone(&self, image: &ClusterImage, now: Now) -> BTreeSet<BrokerId> {
-        let Some(delay_ms) = self.delay_ms.filter(|_| !self.is_outage(image)) else {
-            return BTreeSet::new();
-        };
-        let for_long = self.absent().filter(|(_, away)| now >= away.since.plus(delay_ms));
-        for_long.map(|(id, _)| id).collect()
+    /// Brokers whose replicas are to be rebuilt elsewhere. An unregistered one is not waited for.
+    pub(super) fn gone(&self, image: &ClusterImage) -> impl Iterator<Item = BrokerId> {
+        let given_up = self.absent().filter(|(_, away)| away.given_up);
+        let unregistered = unregistered(image).filter(|_| self.delay_ms.is_some());
+        given_up.map(|(id, _)| id).chain(unregistered)
+    }
+
+    /// Brokers that are no longer expected back and whose replicas are not rebuilt all the same, with the reason.
+    pub(super) fn not_replaced(&self, image: &ClusterImage, now: Now) -> Vec<(BrokerId, Obstacle)> {
+        if self.delay_ms.is_none() {
+            return unregistered(image)
+                .map(|id| (id, Obstacle::RecoveryOff))
+                .collect();
+        }
+        self.absent()
+            .filter(|(_, away)| !away.given_up && away.recovery_in_ms(self.delay_ms, now) == Some(0))
+            .filter(|(id, _)| !metadata::configs::is_drained(image, *id))
+            .map(|(id, _)| (id, Obstacle::Outage))
+            .collect()
+    }
+
+    /// How long a broker that is down is expected back.
+    pub(super) fn brief_ms(&self) -> u64 {
+        self.delay_ms.unwrap_or(BRIEF_MS)
+    }
+
+    /// Whether a broker that is down or shutting down is still expected back.
+    pub(super) fn is_brief(&self, broker: BrokerId, now: Now) -> bool {
+        let away = self.away.get(&broker);
+        away.is_none_or(|away| now < away.since.plus(self.brief_ms()))
+    }
+
+    /// Whether the broker has been down for too long to keep a copy waiting for it.
+    pub(super) fn is_lost_destination(&self, broker: BrokerId, now: Now) -> bool {
+        let timeout = DESTINATION_TIMEOUT_MS.min(self.brief_ms());
+        let away = self.away.get(&broker).filter(|away| away.back_since.is_none());
+        away.is_some_and(|away| now >= away.since.plus(timeout))
     }
 
     fn absent(&self) -> impl Iterator<Item = (BrokerId, &Away)> {
@@ -63,30 +123,57 @@ impl Absences {
         away.filter(|(_, away)| away.back_since.is_none())
     }
 
-    fn is_outage(&self, image: &ClusterImage) -> bool {
-        let absent: BTreeSet<_> = self.absent().map(|(id, _)| id).collect();
-        if absent.len() < 2 {
+    /// Whether a third of the brokers, or a whole rack, went down together. They have probably lost power or network
+    /// and will be back, and copying that much would overload the others. Brokers that were given up earlier, or
+    /// that hold nothing, do not count.
+    fn detect_outage(&self, image: &ClusterImage) -> bool {
+        let counted: BTreeSet<_> = self
+            .absent()
+            .filter(|(id, away)| !away.given_up && image.partitions_by_broker.contains_key(id))
+            .map(|(id, _)| id)
+            .collect();
+        if counted.len() < 2 {
             return false;
         }
-        let mut racks: BTreeMap<&str, bool> = BTreeMap::new();
-        for broker in image.brokers.values() {
-            if let Some(rack) = &broker.rack {
-                *racks.entry(rack).or_insert(true) &= absent.contains(&broker.id);
-            }
-        }
-        absent.len() * 3 >= image.brokers.len() || racks.values().any(|&all_away| all_away)
+        let racks_of = |wanted: &dyn Fn(&metadata::BrokerRegistration) -> bool| -> BTreeSet<&str> {
+            let brokers = image.brokers.values().filter(|broker| wanted(broker));
+            brokers.filter_map(|broker| broker.rack.as_deref()).collect()
+        };
+        let affected = racks_of(&|broker| counted.contains(&broker.id));
+        let alive = racks_of(&|broker| !broker.fenced);
+        counted.len() * 3 >= image.brokers.len() || !affected.is_subset(&alive)
     }
 
-    pub(super) fn report(&self, image: &ClusterImage, now: Now) -> Vec<Absent> {
-        let waits = !self.is_outage(image);
+    pub(super) fn report(&self, now: Now) -> Vec<Absent> {
         let absent = self.absent().map(|(broker, away)| Absent {
             broker,
             for_ms: now.0.saturating_sub(away.since.0),
-            recovery_in_ms: self
-                .delay_ms
-                .filter(|_| waits)
-                .map(|delay| away.since.plus(delay).0.saturating_sub(now.0)),
+            recovery_in_ms: away
+                .recovery_in_ms(self.delay_ms, now)
+                .filter(|_| away.given_up || !self.is_outage),
         });
         absent.collect()
     }
+}
+
+impl Away {
+    /// The rest of the delay; `None` if recovery is turned off.
+    fn recovery_in_ms(&self, delay_ms: Option<u64>, now: Now) -> Option<u64> {
+        let left = self.since.plus(delay_ms?).0.saturating_sub(now.0);
+        Some(if self.inherited { 0 } else { left })
+    }
+}
+
+/// Brokers that healing is taking replicas from.
+fn being_replaced(image: &ClusterImage) -> BTreeSet<BrokerId> {
+    let reassigned = image.reassigned.iter().copied();
+    reassigned
+        .filter(|&tp| operators::automatic_reason(image, tp) == Some(Reason::Recovery))
+        .filter_map(|tp| image.partition(tp))
+        // With several, one may only be the source of an earlier move for evenness.
+        .filter_map(|partition| match partition.removing[..] {
+            [only] => Some(only),
+            _ => None,
+        })
+        .collect()
 }

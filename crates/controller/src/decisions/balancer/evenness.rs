@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use metadata::{ClusterImage, PartitionRegistration};
 use protocol::{BrokerId, TopicPartition};
 
-use super::sizes::Sizes;
 use super::{Now, Reason, Round};
 
 /// How much more than the emptiest the fullest broker must have.
@@ -37,6 +36,8 @@ const BYTES: Margin = Margin {
 const MOVES: usize = 10;
 /// Exchanges of one round that even out bytes: each copies much.
 const LARGE_MOVES: usize = 3;
+/// Smaller replicas are not worth moving to even out bytes.
+const LARGE_BYTES: u64 = 64 << 20;
 /// Leaderships that change hands in one round: they cost no copy.
 const LEADERS: usize = 100;
 /// Partitions of the fullest broker among which one step chooses.
@@ -77,11 +78,11 @@ impl Spread {
 }
 
 impl Evenness {
-    /// `sizes` are those that brokers have told, and since when they count.
+    /// Broker totals count only if they were reported after `since`.
     pub(super) fn even_out(
         &mut self,
         round: &mut Round<'_>,
-        (sizes, since): (&Sizes, Now),
+        since: Now,
         rests: impl Fn(TopicPartition, BrokerId) -> bool,
     ) {
         let image = round.view.image;
@@ -110,11 +111,11 @@ impl Evenness {
         if !round.moves.is_empty() {
             return;
         }
-        let Some(mut bytes) = sizes.totals(&brokers, since) else {
+        let Some(mut bytes) = round.view.disks.totals(&brokers, since) else {
             return;
         };
         for _ in 0..LARGE_MOVES {
-            if !self.bytes.asks(&bytes, BYTES) || !move_bytes(round, &mut bytes, sizes, &rests) {
+            if !self.bytes.asks(&bytes, BYTES) || !move_bytes(round, &mut bytes, &rests) {
                 break;
             }
         }
@@ -155,15 +156,22 @@ fn takers(loads: &[Load], most: u64) -> BTreeSet<BrokerId> {
 fn unchanging<'a>(round: &Round<'a>, tp: TopicPartition) -> Option<&'a PartitionRegistration> {
     let partition = round.view.image.partition(tp)?;
     let is_whole = partition.leader.is_some() && partition.isr.len() == partition.replicas.len();
-    let is_taken = partition.is_reassigned() || round.moves.iter().any(|moved| moved.partition == tp);
+    let is_taken = partition.is_reassigned() || round.has_moved(tp);
     (is_whole && !is_taken).then_some(&**partition)
 }
 
 /// Whether the replica of `from` could be on `to` instead.
-fn fits(image: &ClusterImage, partition: &PartitionRegistration, from: BrokerId, to: BrokerId) -> bool {
+fn fits(
+    round: &Round<'_>,
+    tp: TopicPartition,
+    partition: &PartitionRegistration,
+    from: BrokerId,
+    to: BrokerId,
+) -> bool {
     partition.replicas.contains(&from)
         && !partition.replicas.contains(&to)
-        && spares_racks(image, partition, from, to)
+        && spares_racks(round.view.image, partition, from, to)
+        && round.allows_optional_move(tp, from, to)
 }
 
 /// The replicas with `to` in the place of `from`.
@@ -177,17 +185,16 @@ fn with_instead(partition: &PartitionRegistration, from: BrokerId, to: BrokerId)
 fn move_bytes(
     round: &mut Round<'_>,
     loads: &mut [Load],
-    sizes: &Sizes,
     rests: &impl Fn(TopicPartition, BrokerId) -> bool,
 ) -> bool {
     loads.sort_unstable();
     let Some(&(most, fullest)) = loads.last() else {
         return false;
     };
-    let image = round.view.image;
+    let (image, disks) = (round.view.image, round.view.disks);
     let movable_to = |round: &Round<'_>, tp: TopicPartition, from: BrokerId, to: BrokerId| {
         let partition = unchanging(round, tp).filter(|_| !rests(tp, from))?;
-        fits(image, partition, from, to).then(|| with_instead(partition, from, to))
+        fits(round, tp, partition, from, to).then(|| with_instead(partition, from, to))
     };
     for at in 0..loads.len() {
         let (least, emptiest) = loads[at];
@@ -196,7 +203,10 @@ fn move_bytes(
         if half == 0 || !round.has_capacity(emptiest) {
             continue;
         }
-        let mut large = sizes.largest(fullest, half).into_iter().take(LOOKED_AT);
+        let mut large = disks
+            .largest(fullest, LARGE_BYTES..=half)
+            .into_iter()
+            .take(LOOKED_AT);
         let found = large.find_map(|(size, tp)| Some((size, tp, movable_to(round, tp, fullest, emptiest)?)));
         let Some((size, tp, target)) = found else {
             continue;
@@ -207,7 +217,7 @@ fn move_bytes(
             let mut held: Vec<_> = held
                 .into_iter()
                 .flatten()
-                .map(|&other| (sizes.of(emptiest, other), other))
+                .map(|&other| (disks.replica_size(emptiest, other), other))
                 .filter(|(small, other)| *small < size / 2 && *other != tp)
                 .collect();
             held.sort_unstable();
@@ -255,7 +265,7 @@ fn move_one(
         // Who leads it has more to do with it than who does not: followers first.
         let mut fitting: Vec<_> = candidates
             .iter()
-            .filter(|(_, partition)| fits(round.view.image, partition, fullest, emptiest))
+            .filter(|(tp, partition)| fits(round, *tp, partition, fullest, emptiest))
             .collect();
         fitting.sort_by_key(|(tp, partition)| (partition.preferred_leader() == Some(fullest), *tp));
         let Some((tp, partition)) = fitting.first() else {

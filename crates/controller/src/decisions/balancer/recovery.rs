@@ -1,80 +1,151 @@
-//! Replicas of brokers that are gone or drained, built elsewhere.
+//! Replaces replicas on brokers that are gone, unregistered or drained, and destinations that are down or out of space.
 
 use std::collections::BTreeSet;
 
 use metadata::{PartitionRegistration, configs::is_drained};
 use protocol::{BrokerId, TopicPartition};
 
-use super::{Reason, Round, Stuck};
+use super::destinations::{self, NoDestination, Vacancy};
+use super::operators::{self, NamedWhileDown};
+use super::{Obstacle, Reason, Round};
 
-/// Partitions that are named when they are stuck: enough to see what is the matter.
-const STUCK_NAMED: usize = 100;
-
-/// Begins as many exchanges as the brokers can take, those first that have the fewest copies in sync. A destination
-/// that is gone itself is replaced too. Says what cannot leave, and why.
-pub(super) fn recover(round: &mut Round<'_>) -> Vec<Stuck> {
+/// Starts as many moves as the brokers can take, first for the partitions with the smallest ISR.
+pub(super) fn recover(round: &mut Round<'_>, named_while_down: &NamedWhileDown) {
     let image = round.view.image;
-    let mut work: BTreeSet<(usize, TopicPartition)> = BTreeSet::new();
-    for id in &round.leaving {
-        let held = image.partitions_by_broker.get(id).into_iter().flatten();
-        for &tp in held {
-            if let Some(partition) = image.partition(tp).filter(|partition| !leaves(partition, *id)) {
-                work.insert((partition.isr.len(), tp));
-            }
-        }
-    }
-    let mut stuck = Vec::new();
+    let on_leaving = round
+        .leaving
+        .iter()
+        .filter_map(|id| image.partitions_by_broker.get(id));
+    let work: BTreeSet<(usize, TopicPartition)> = on_leaving
+        .flatten()
+        .chain(&image.reassigned)
+        .filter_map(|&tp| Some((image.partition(tp)?.isr.len(), tp)))
+        .collect();
     for (_, tp) in work {
         let Some(partition) = image.partition(tp) else {
             continue;
         };
-        if let Err((broker, why)) = move_off(round, tp, partition)
-            && stuck.len() < STUCK_NAMED
-        {
-            stuck.push(Stuck {
-                partition: tp,
-                broker,
-                why,
-            });
+        if is_obsolete(round, tp, partition) {
+            round.reassign(tp, &partition.original(), Reason::Returned);
+        } else {
+            repair(round, tp, partition, named_while_down);
         }
     }
-    stuck
 }
 
-/// Whether a reassignment takes the partition off the broker already.
-fn leaves(partition: &PartitionRegistration, id: BrokerId) -> bool {
-    partition.removing.contains(&id)
+/// Whether the balancer is replacing a broker that came back and is in sync before its replacement.
+fn is_obsolete(round: &Round<'_>, tp: TopicPartition, partition: &PartitionRegistration) -> bool {
+    let in_sync = |id: &BrokerId| partition.isr.contains(id);
+    let is_back = |id: &BrokerId| in_sync(id) && !round.leaving.contains(id);
+    !partition.removing.is_empty()
+        && operators::automatic_reason(round.view.image, tp) == Some(Reason::Recovery)
+        && partition.removing.iter().all(is_back)
+        && !partition.adding.iter().any(in_sync)
 }
 
-fn move_off(
+/// Replaces as many of the partition's unusable replicas as possible, and reports the others.
+fn repair(
     round: &mut Round<'_>,
     tp: TopicPartition,
     partition: &PartitionRegistration,
-) -> Result<(), (BrokerId, &'static str)> {
-    let mut target = partition.target();
-    let Some(leaving) = target.iter().copied().find(|id| round.leaving.contains(id)) else {
-        return Ok(());
-    };
+    named_while_down: &NamedWhileDown,
+) {
+    let (before, original) = (partition.target(), partition.original());
+    let mut unusable = before.clone();
+    unusable.retain(|&id| must_be_replaced(round, tp, partition, id, named_while_down));
     if partition.leader.is_none() {
-        return Err((leaving, "nobody leads it: there is nothing to copy from"));
-    }
-    let reason = if is_drained(round.view.image, leaving) {
-        Reason::Drain
-    } else {
-        Reason::Recovery
-    };
-    while let Some(at) = target.iter().position(|id| round.leaving.contains(id)) {
-        let Some(instead) = round.placer.replacement(&target, at) else {
-            return Err((leaving, "no other broker is there that does not hold it already"));
-        };
-        if !round.has_capacity(instead) {
-            // Its turn comes when others are done.
-            return Ok(());
+        for id in unusable {
+            round.stuck.push(tp, id, Obstacle::NoLeader);
         }
-        if let Some(place) = target.get_mut(at) {
+        return;
+    }
+    let in_progress = operators::automatic_reason(round.view.image, tp).filter(|_| partition.is_reassigned());
+    let mut target = before.clone();
+    for replaced in unusable {
+        // Only the balancer's own moves are withdrawn, by giving the place back to the replica that was to leave.
+        let source = original.iter().copied().find(|id| !target.contains(id));
+        let source = source.filter(|_| partition.adding.contains(&replaced));
+        let withdrawal = source.filter(|_| in_progress.is_some());
+        let instead = if withdrawal.is_some() && in_progress.is_some_and(Reason::is_optional) {
+            withdrawal
+        } else {
+            let vacancy = Vacancy {
+                tp,
+                partition,
+                target: &target,
+                replaced,
+            };
+            match destinations::choose(round, &vacancy) {
+                Ok(destination) => Some(destination),
+                Err(none) => {
+                    if let NoDestination::Blocked(why) = none {
+                        round.stuck.push(tp, source.unwrap_or(replaced), why);
+                    }
+                    // A copy that cannot complete would only fill its broker.
+                    withdrawal.filter(|_| round.without_space.contains(&(tp, replaced)))
+                }
+            }
+        };
+        if let Some((place, instead)) = target.iter_mut().find(|id| **id == replaced).zip(instead) {
             *place = instead;
         }
     }
-    round.reassign(tp, &target, reason);
-    Ok(())
+    if target != before {
+        let reason = reason(round, &original, &target, in_progress);
+        round.reassign(tp, &target, reason);
+    }
+}
+
+/// Whether a broker among the partition's target replicas has to make way for another.
+fn must_be_replaced(
+    round: &Round<'_>,
+    tp: TopicPartition,
+    partition: &PartitionRegistration,
+    id: BrokerId,
+    named_while_down: &NamedWhileDown,
+) -> bool {
+    let image = round.view.image;
+    let is_new = |id: &BrokerId| {
+        partition.adding.contains(id) && !partition.isr.contains(id) && !partition.elr.contains(id)
+    };
+    let is_named = || operators::is_reassigning(image, tp) && operators::is_pinned(image, tp, id);
+    let Some(broker) = image.brokers.get(&id).filter(|_| !is_drained(image, id)) else {
+        // Unregistering and draining are operators' requests too.
+        return round.leaving.contains(&id);
+    };
+    if !round.leaving.contains(&id) {
+        let has_failed = || {
+            round.without_space.contains(&(tp, id))
+                || round.absences.is_lost_destination(id, round.now)
+                || (!broker.fenced && image.is_replica_offline(partition, id))
+        };
+        return is_new(&id) && has_failed() && !is_named();
+    }
+    if let Some(grace_ends) = named_while_down.grace_ends(tp, id) {
+        let mut adding = partition.adding.iter();
+        let is_copying = adding.any(|new| is_new(new) && round.view.is_eligible(*new));
+        if round.now < grace_ends || is_copying {
+            return false;
+        }
+    }
+    // An operator's destination is waited for, unless that keeps the partition from being healed.
+    let needs_healing = || partition.original().iter().any(|id| round.leaving.contains(id));
+    !(is_new(&id) && is_named()) || needs_healing()
+}
+
+fn reason(
+    round: &Round<'_>,
+    original: &[BrokerId],
+    target: &[BrokerId],
+    in_progress: Option<Reason>,
+) -> Reason {
+    if target.iter().all(|id| original.contains(id)) {
+        return Reason::Withdrawn;
+    }
+    let mut removed = original.iter().filter(|id| !target.contains(id));
+    match removed.find(|id| round.leaving.contains(id)) {
+        Some(&id) if is_drained(round.view.image, id) => Reason::Drain,
+        Some(_) => Reason::Recovery,
+        None => in_progress.unwrap_or(Reason::Recovery),
+    }
 }

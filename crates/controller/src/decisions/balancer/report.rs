@@ -1,9 +1,12 @@
 //! What the balancer says of itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use protocol::{BrokerId, TopicPartition};
+use protocol::{BrokerId, TopicPartition, features::REASSIGNMENT, grpc::v1::MoveReason};
+
+/// Stuck replicas that are reported per broker: enough to see what is wrong.
+const STUCK_PER_BROKER: usize = 100;
 
 /// Why replicas are moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +23,45 @@ pub enum Reason {
     EvenLeaders,
     /// Another broker's disks hold far less.
     EvenBytes,
+    /// Two of them share a rack while another rack holds none.
+    RackSpread,
+    /// The move's destination is down or out of space, so the replicas stay where they were.
+    Withdrawn,
+}
+
+impl Reason {
+    /// Whether the move can be given up without leaving a replica on a broker that it has to leave.
+    pub(super) fn is_optional(self) -> bool {
+        !matches!(self, Self::Recovery | Self::Drain)
+    }
+
+    pub(super) fn to_record(self) -> MoveReason {
+        match self {
+            Self::Recovery => MoveReason::Recovery,
+            Self::Drain => MoveReason::Drain,
+            Self::Returned => MoveReason::Returned,
+            Self::EvenReplicas => MoveReason::EvenReplicas,
+            Self::EvenLeaders => MoveReason::EvenLeaders,
+            Self::EvenBytes => MoveReason::EvenBytes,
+            Self::RackSpread => MoveReason::RackSpread,
+            Self::Withdrawn => MoveReason::Withdrawn,
+        }
+    }
+
+    /// `None` for an operator's move.
+    pub(super) fn from_record(reason: MoveReason) -> Option<Self> {
+        Some(match reason {
+            MoveReason::Operator => return None,
+            MoveReason::Recovery => Self::Recovery,
+            MoveReason::Drain => Self::Drain,
+            MoveReason::Returned => Self::Returned,
+            MoveReason::EvenReplicas => Self::EvenReplicas,
+            MoveReason::EvenLeaders => Self::EvenLeaders,
+            MoveReason::EvenBytes => Self::EvenBytes,
+            MoveReason::RackSpread => Self::RackSpread,
+            MoveReason::Withdrawn => Self::Withdrawn,
+        })
+    }
 }
 
 impl fmt::Display for Reason {
@@ -31,6 +73,8 @@ impl fmt::Display for Reason {
             Self::EvenReplicas => "another broker holds fewer replicas",
             Self::EvenLeaders => "another broker leads fewer partitions",
             Self::EvenBytes => "another broker's disks hold fewer bytes",
+            Self::RackSpread => "two replicas share a rack",
+            Self::Withdrawn => "its destination is down or out of space",
         })
     }
 }
@@ -48,15 +92,121 @@ pub struct Move {
     pub reason: Reason,
 }
 
-/// A partition that cannot leave a broker.
+/// A move that cannot start or finish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stuck {
     /// Which.
     pub partition: TopicPartition,
-    /// Where it is.
+    /// The broker that the replica is to leave; if none leaves, the broker that the move waits for.
     pub broker: BrokerId,
     /// What is in the way.
-    pub why: &'static str,
+    pub why: Obstacle,
+}
+
+/// What keeps a move from starting or finishing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    /// No replica can be copied from.
+    #[error("the partition has no leader to copy from")]
+    NoLeader,
+    /// The replication factor is as high as the number of brokers left.
+    #[error("every remaining broker already has a replica of the partition")]
+    NoBroker,
+    /// Every possible destination would become full.
+    #[error("no broker that could take the replica has enough free disk space")]
+    NoSpace,
+    /// Every possible destination is at its file limit; this is one of them.
+    #[error("broker {0} cannot open the files of another replica")]
+    FileLimit(BrokerId),
+    /// The move needs this broker.
+    #[error("the move needs broker {0}, which is down")]
+    BrokerDown(BrokerId),
+    /// Any other destination would put two replicas into one rack.
+    #[error("waiting for broker {0}, which is down, so that the replicas are in separate racks")]
+    RackUnavailable(BrokerId),
+    /// The copy on this broker cannot complete.
+    #[error("broker {0} does not have enough free disk space for its replica")]
+    DestinationFull(BrokerId),
+    /// The copy on this broker is on a failed disk.
+    #[error("the replica's log directory on broker {0} is offline")]
+    DirectoryOffline(BrokerId),
+    /// Too many brokers went down together.
+    #[error("replicas are not rebuilt while a third of the brokers, or a whole rack, is down")]
+    Outage,
+    /// The broker is unregistered, and recovery is turned off.
+    #[error("its broker is unregistered, and ottla.replica.recovery.delay.ms=-1 turns rebuilding off")]
+    RecoveryOff,
+    /// The cluster's feature level has no reassignments.
+    #[error("moving replicas needs metadata.version {REASSIGNMENT}")]
+    FeatureLevel,
+    /// Replicas share a rack, and balancing is turned off.
+    #[error("two replicas share a rack, and ottla.balance.enable=false keeps them from moving apart")]
+    SharedRackBalancingOff,
+    /// Replicas share a rack, and the other racks are full.
+    #[error("two replicas share a rack, and no broker in another rack has room for one")]
+    SharedRackNoSpace,
+}
+
+impl Obstacle {
+    /// What an operator can do about it.
+    pub fn next_step(self) -> String {
+        match self {
+            Self::NoLeader => {
+                "Start a broker that has its data, or accept the loss with `ottla partitions recover`.".to_owned()
+            }
+            Self::NoBroker => {
+                "Add a broker, or lower the replication factor with `ottla topics set-replication-factor`.".to_owned()
+            }
+            Self::NoSpace | Self::SharedRackNoSpace => {
+                "Add a broker or a disk, or free space by lowering retention; `ottla brokers describe` shows free space."
+                    .to_owned()
+            }
+            Self::FileLimit(id) => format!("Raise the file limit of broker {id} and restart it, or add a broker."),
+            Self::BrokerDown(id) | Self::RackUnavailable(id) => {
+                format!("Start broker {id}. If it is gone for good, run `ottla brokers unregister {id}`.")
+            }
+            Self::DestinationFull(id) => {
+                format!("Free space on broker {id}, or choose another broker with `ottla partitions reassign`.")
+            }
+            Self::DirectoryOffline(id) => {
+                format!("Replace the disk of broker {id}, or choose another broker with `ottla partitions reassign`.")
+            }
+            Self::Outage => {
+                "Start the brokers. Run `ottla brokers unregister ID` for each one that is gone for good.".to_owned()
+            }
+            Self::RecoveryOff => {
+                "Set a delay of 0 or more, or move the replica with `ottla partitions reassign`.".to_owned()
+            }
+            Self::FeatureLevel => "Run `ottla features upgrade` once every node runs this version.".to_owned(),
+            Self::SharedRackBalancingOff => {
+                "Set ottla.balance.enable=true, or choose the replicas with `ottla partitions reassign`.".to_owned()
+            }
+        }
+    }
+}
+
+/// Stuck moves, limited per broker so that one broker's cannot hide another's.
+#[derive(Debug, Default)]
+pub(super) struct StuckList(BTreeMap<BrokerId, Vec<Stuck>>);
+
+impl StuckList {
+    /// Adds one unless the broker has reached the limit; whether it did.
+    pub(super) fn push(&mut self, partition: TopicPartition, broker: BrokerId, why: Obstacle) -> bool {
+        let listed = self.0.entry(broker).or_default();
+        let has_room = listed.len() < STUCK_PER_BROKER;
+        if has_room {
+            listed.push(Stuck {
+                partition,
+                broker,
+                why,
+            });
+        }
+        has_room
+    }
+
+    pub(super) fn into_vec(self) -> Vec<Stuck> {
+        self.0.into_values().flatten().collect()
+    }
 }
 
 /// A broker that is away.
@@ -77,10 +227,24 @@ pub struct Balance {
     pub absent: Vec<Absent>,
     /// Brokers that are to hold nothing.
     pub drained: Vec<BrokerId>,
+    /// Brokers that are unregistered and still have replicas assigned.
+    pub unregistered: Vec<BrokerId>,
+    /// How many partitions have replicas that an operator placed.
+    pub pinned_partitions: usize,
     /// What it has begun.
     pub moves: Vec<Move>,
     /// Of these, those whose new copies wait, and the brokers whose disks are full.
     pub lack_room: BTreeMap<TopicPartition, Vec<BrokerId>>,
     /// What it cannot begin.
     pub stuck: Vec<Stuck>,
+}
+
+impl Balance {
+    /// Adds stalled reassignments, except where the balancer has already said why it cannot redirect them.
+    pub fn add_stalled(&mut self, stalled: Vec<Stuck>) {
+        let key = |stuck: &Stuck| (stuck.partition, stuck.broker);
+        let listed: BTreeSet<_> = self.stuck.iter().map(key).collect();
+        self.stuck
+            .extend(stalled.into_iter().filter(|stuck| !listed.contains(&key(stuck))));
+    }
 }

@@ -22,7 +22,7 @@ use super::operation::{Decided, Operation, Settled};
 use super::session_messages::{Applied, OpenSession, SessionEnd};
 use super::waiting::{Link, Waiting};
 use crate::decisions::{
-    self, Balance, Balancer, BrokerError, ClusterClock, FullDirectories, Now, Outcome, ReplicaLimits,
+    self, Balance, Balancer, BrokerError, ClusterClock, DiskUsage, Now, Outcome, ReplicaLimits,
     SessionAction, SessionId, SessionTracker, View,
 };
 use crate::first_credentials::FirstCredentials;
@@ -86,7 +86,7 @@ pub(super) struct Active {
     effects: Vec<Effect>,
     /// Log directories whose failure is in this process's log already.
     offline_dirs_told: BTreeSet<(BrokerId, DirectoryId)>,
-    full_directories: FullDirectories,
+    disks: DiskUsage,
 }
 
 impl Active {
@@ -117,7 +117,7 @@ impl Active {
             sequence: 0,
             effects: Vec::new(),
             offline_dirs_told: BTreeSet::new(),
-            full_directories: FullDirectories::default(),
+            disks: DiskUsage::awaiting(image),
         };
         active.begin();
         active
@@ -176,12 +176,12 @@ impl Active {
     /// Moves replicas off brokers that are gone or drained, and evens out the others. Says what it goes by.
     pub(super) fn balance(&mut self, now: Now, seed: u64) -> Balance {
         let mut balancer = std::mem::take(&mut self.balancer);
-        let Outcome { records, reply } = balancer.tick(self.view(), &self.full_directories, now, seed);
+        let Outcome { records, reply } = balancer.tick(self.view(), now, seed);
         if let Some(first) = reply.first() {
             tracing::info!(partitions = reply.len(), why = %first.reason, "replicas move");
         }
         self.take(records, Waiting::Nobody);
-        let balance = balancer.report(&self.speculative, &self.full_directories, now);
+        let balance = balancer.report(self.view(), now);
         self.balancer = balancer;
         balance
     }
@@ -242,6 +242,7 @@ impl Active {
             image: &self.speculative,
             defaults: &self.defaults,
             replica_limits: &self.replica_limits,
+            disks: &self.disks,
         }
     }
 

@@ -179,9 +179,7 @@ impl Active {
             self.decide(|view| decisions::begin_controlled_shutdown(view, broker, epoch));
         }
         self.note_failures(broker, epoch, heartbeat);
-        if let Some(told) = &heartbeat.replica_bytes {
-            self.balancer.hear_sizes(broker, told, now);
-        }
+        self.disks.on_heartbeat(broker, heartbeat, now);
         self.clocks.told(broker, heartbeat.wall_clock_ms, now);
         let cluster_clock = self.clocks.agreed_ms(&self.speculative, wall_ms, now);
         if let Some(link) = self.links.get(&broker) {
@@ -220,9 +218,8 @@ impl Active {
         }
         let full = heartbeat.full_log_dirs.iter();
         let full = full.filter_map(|id| DirectoryId::from_slice(id)).collect();
-        if self.full_directories.tell(broker, full) {
-            let full = self.full_directories.clone();
-            self.decide(|view| decisions::relieve_full_directories(view, broker, epoch, &full));
+        if self.disks.full.tell(broker, full) {
+            self.decide(|view| decisions::relieve_full_directories(view, broker, epoch, &view.disks.full));
         }
     }
 

@@ -3,15 +3,17 @@
 mod plan;
 mod recover;
 
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::{bail, ensure};
 use protocol::grpc::v1::{
-    AdminAlterReassignmentsRequest, ListReassignmentsRequest, PartitionTarget, Reassignment,
+    AdminAlterReassignmentsRequest, DescribeTopicsRequest, ListReassignmentsRequest, PartitionTarget,
+    Reassignment,
 };
 use serde_json::Value;
 
-use super::{Admin, Format, Target, answer, failure, lacking_room, or_none, output::Rows};
+use super::balance::{explanation, stuck_lines, stuck_replicas};
+use super::{Admin, Format, Target, answer, check, failure, lacking_room, or_none, output::Rows};
 
 /// Between the two looks that give a rate.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
@@ -58,6 +60,14 @@ enum Action {
         /// Everything that is being moved.
         #[arg(long, conflicts_with = "topic")]
         all: bool,
+    },
+    /// Let the cluster move replicas again that were placed with `reassign` or `cancel`.
+    Unpin {
+        /// The topic; without --partition, all its partitions.
+        topic: String,
+        /// The partition.
+        #[arg(long)]
+        partition: Option<i32>,
     },
     /// Have partitions led again whose replicas with every record are gone for good: by the one that has most. Says first
     /// what may be lost.
@@ -111,9 +121,38 @@ impl Partitions {
                 ensure!(!wishes.is_empty(), "nothing of it is being moved");
                 alter(client, wishes, format).await
             }),
+            Action::Unpin { topic, partition } => self
+                .target
+                .run(async |client| unpin(client, topic, partition, format).await),
             Action::Recover(recover) => self.target.run(async |client| recover.run(client, format).await),
         }
     }
+}
+
+async fn unpin(
+    mut client: Admin,
+    topic: String,
+    partition: Option<i32>,
+    format: Format,
+) -> anyhow::Result<ExitCode> {
+    let partitions = if let Some(partition) = partition {
+        vec![partition]
+    } else {
+        let names = vec![topic.clone()];
+        let response = answer(client.describe_topics(DescribeTopicsRequest { names }).await)?;
+        let described = response.topics.into_iter().next().unwrap_or_default();
+        check(described.error.as_ref())?;
+        described.partitions.iter().map(|found| found.partition).collect()
+    };
+    let target = |partition| PartitionTarget {
+        topic: topic.clone(),
+        partition,
+        replicas: Vec::new(),
+        // An older broker rejects this; without it, it would cancel the partition's reassignment.
+        replication_factor: Some(-1),
+        unpin: true,
+    };
+    alter(client, partitions.into_iter().map(target).collect(), format).await
 }
 
 /// Asks for other replicas, and prints what becomes of each partition.
@@ -129,10 +168,15 @@ pub(super) async fn alter(
     let reply = answer(client.admin_alter_reassignments(request).await)?;
     let mut rows = Rows::new(["topic", "partition", "result"]);
     let mut code = ExitCode::SUCCESS;
+    let mut accepted = BTreeSet::new();
     for (wish, error) in partitions.into_iter().zip(reply.results) {
         let result = match failure(Some(&error)) {
+            None if wish.unpin => "unpinned".to_owned(),
             None if wish.replicas.is_empty() && wish.replication_factor.is_none() => "cancelled".to_owned(),
-            None => "accepted".to_owned(),
+            None => {
+                accepted.insert((wish.topic.clone(), wish.partition));
+                "accepted".to_owned()
+            }
             Some(sentence) => {
                 code = ExitCode::FAILURE;
                 sentence
@@ -141,6 +185,13 @@ pub(super) async fn alter(
         rows.push([wish.topic.into(), wish.partition.into(), result.into()]);
     }
     rows.print(format);
+    if !accepted.is_empty() {
+        let mut stuck = stuck_replicas(&mut client).await;
+        stuck.retain(|stuck| accepted.contains(&(stuck.topic.clone(), stuck.partition)));
+        for line in stuck_lines(&stuck) {
+            eprintln!("ottla: {line}");
+        }
+    }
     Ok(code)
 }
 
@@ -158,11 +209,16 @@ async fn status(mut client: Admin, topics: Vec<String>, format: Format) -> anyho
         "bytes a second",
         "seconds left",
         "waits for room",
+        "blocked by",
     ]);
     if !before.is_empty() {
         tokio::time::sleep(LOOK_AGAIN).await;
         let now = answer(client.list_reassignments(request).await)?.reassignments;
+        let stuck = stuck_replicas(&mut client).await;
         for moved in now {
+            let mut blocking = stuck.iter();
+            let blocking =
+                blocking.find(|stuck| (&stuck.topic, stuck.partition) == (&moved.topic, moved.partition));
             let is_it = |earlier: &&Reassignment| {
                 (&earlier.topic, earlier.partition) == (&moved.topic, moved.partition)
             };
@@ -179,6 +235,7 @@ async fn status(mut client: Admin, topics: Vec<String>, format: Format) -> anyho
                 progress.rate.into(),
                 progress.seconds_left.map_or(Value::Null, Value::from),
                 or_none(lacking_room(&moved.lack_room)),
+                blocking.map(explanation).into(),
             ]);
         }
     }

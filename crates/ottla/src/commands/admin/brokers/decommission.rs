@@ -10,6 +10,7 @@ use protocol::grpc::v1::{
 };
 
 use super::{Admin, answer, check};
+use crate::commands::admin::balance::{stuck_lines, stuck_replicas};
 
 /// How often it is looked how far the broker is.
 const LOOK: Duration = Duration::from_secs(1);
@@ -59,6 +60,7 @@ pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<E
     );
     drain(&mut client, id).await?;
     let mut told = None;
+    let mut explained = Vec::new();
     while let Some(broker) = find(&mut client, id).await? {
         if broker.replicas == 0 {
             break;
@@ -67,6 +69,12 @@ pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<E
             println!("broker {id} still holds {} replicas", broker.replicas);
             told = Some(broker.replicas);
         }
+        let stuck = stuck_replicas(&mut client).await;
+        let lines = stuck_lines(stuck.iter().filter(|stuck| stuck.broker_id == id));
+        for line in lines.iter().filter(|line| !explained.contains(*line)) {
+            println!("{line}");
+        }
+        explained = lines;
         tokio::time::sleep(LOOK).await;
     }
     if find(&mut client, id).await?.is_some_and(|broker| !broker.fenced) {

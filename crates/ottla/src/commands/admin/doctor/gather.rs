@@ -6,7 +6,8 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use futures::future::{OptionFuture, join_all};
 use protocol::BrokerId;
 use protocol::grpc::v1::{
-    BrokerNode, DescribeHealthRequest, DescribeListenerRequest, DiagnoseBrokerRequest, ListBrokersRequest,
+    AdminDescribeBalanceRequest, BrokerNode, DescribeHealthRequest, DescribeListenerRequest,
+    DiagnoseBrokerRequest, ListBrokersRequest,
 };
 
 use super::observation::{ClockOffset, Cluster, Contact, Observation, Outcome};
@@ -103,7 +104,15 @@ async fn cluster(config: &ClientConfig, entry: &Contact, client: &Admin, bootstr
         (id, call(client.diagnose_broker(request)).await)
     });
     let health = async { call(client.clone().describe_health(DescribeHealthRequest {})).await };
-    let (diagnoses, health) = tokio::join!(join_all(diagnoses), health);
+    let balance = async {
+        call(
+            client
+                .clone()
+                .admin_describe_balance(AdminDescribeBalanceRequest {}),
+        )
+        .await
+    };
+    let (diagnoses, health, balance) = tokio::join!(join_all(diagnoses), health, balance);
     let contacts = advertised
         .into_iter()
         .map(|(id, attempt)| (id, attempt.map(|attempt| attempt.contact)));
@@ -112,6 +121,7 @@ async fn cluster(config: &ClientConfig, entry: &Contact, client: &Admin, bootstr
         advertised: contacts.collect(),
         brokers,
         health,
+        stuck: balance.map(|response| response.balance.unwrap_or_default().stuck),
         diagnoses: diagnoses.into_iter().collect(),
     }
 }

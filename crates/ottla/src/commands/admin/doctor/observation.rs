@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::BrokerId;
 use protocol::grpc::v1::{
-    BrokerNode, DescribeHealthResponse, DescribeListenerResponse, DiagnoseBrokerResponse,
+    BrokerNode, DescribeHealthResponse, DescribeListenerResponse, DiagnoseBrokerResponse, StuckReplica,
 };
 use transport::ConnectFailure;
 
@@ -48,6 +48,8 @@ pub(super) struct Cluster {
     pub(super) advertised: BTreeMap<BrokerId, Option<Contact>>,
     pub(super) brokers: Result<Vec<BrokerNode>, CallError>,
     pub(super) health: Result<DescribeHealthResponse, CallError>,
+    /// Moves of replicas that cannot start or finish.
+    pub(super) stuck: Result<Vec<StuckReplica>, CallError>,
     pub(super) diagnoses: BTreeMap<BrokerId, Result<DiagnoseBrokerResponse, CallError>>,
 }
 

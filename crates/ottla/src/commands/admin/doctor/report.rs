@@ -25,6 +25,7 @@ pub(super) enum Check {
     Version,
     MinIsr,
     Partition,
+    Balance,
 }
 
 impl Check {
@@ -45,6 +46,7 @@ impl Check {
             Self::Version => "version",
             Self::MinIsr => "min-isr",
             Self::Partition => "partition",
+            Self::Balance => "balance",
         }
     }
 }

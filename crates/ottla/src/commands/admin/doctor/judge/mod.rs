@@ -1,6 +1,7 @@
 //! Turns an observation into a report. Pure: no socket, no clock.
 
 mod addresses;
+mod balance;
 mod clocks;
 mod health;
 mod names;
@@ -22,8 +23,9 @@ pub(super) fn judge(seen: &Observation) -> Report {
             resources::judge(cluster, &mut report);
             clocks::judge(cluster, &mut report);
             versions::judge(cluster, &mut report);
-            // Last: it leaves out what the others have said more exactly.
+            // After those: it leaves out what the others have said more exactly.
             health::judge(cluster, &mut report);
+            balance::check(cluster, &mut report);
             for (id, diagnosis) in &cluster.diagnoses {
                 match diagnosis {
                     Err(_) if cluster.is_down(*id) => {

@@ -4,6 +4,7 @@ use protocol::BrokerId;
 use protocol::grpc::v1::{
     BrokerNode, DescribeHealthResponse, DescribeListenerResponse, DiagnoseBrokerResponse, DiskDiagnosis,
     HealthProblem, IsrShortfall, ListenerDiagnosis, NodeProcess, PeerDiagnosis, PeerFailure, PeerStep,
+    StuckReplica,
 };
 use transport::ConnectFailure;
 
@@ -65,6 +66,7 @@ fn healthy() -> Cluster {
         advertised: BROKERS.map(|id| (BrokerId(id), Some(contact(id)))).into(),
         brokers: Ok(BROKERS.map(registered).into()),
         health: Ok(DescribeHealthResponse::default()),
+        stuck: Ok(Vec::new()),
         diagnoses: BROKERS.map(|id| (BrokerId(id), Ok(diagnosis(id)))).into(),
     }
 }
@@ -337,4 +339,25 @@ fn nodes_of_an_earlier_release_could_not_be_checked() {
         .map(|unchecked| &unchecked.subject)
         .collect();
     assert_eq!(subjects, ["controller 101", "broker 3"]);
+}
+
+#[test]
+fn replicas_that_cannot_move_are_reported_with_the_reason() {
+    let stuck = |partition| StuckReplica {
+        topic: "orders".to_owned(),
+        partition,
+        broker_id: 2,
+        why: "no broker has space".to_owned(),
+        next_step: "Add a disk.".to_owned(),
+    };
+    let report = report(|cluster| cluster.stuck = Ok(vec![stuck(0), stuck(3)]));
+    let [finding] = &report.findings[..] else {
+        panic!("one finding for both partitions: {report:?}");
+    };
+    assert_eq!(finding.check, Check::Balance);
+    assert_eq!(
+        finding.problem,
+        "orders-0, orders-3 on broker 2 cannot move: no broker has space."
+    );
+    assert!(finding.next_step.starts_with("Add a disk."));
 }

@@ -1,0 +1,136 @@
+//! Chooses the broker that takes over a replica.
+
+use metadata::{BrokerRegistration, PartitionRegistration};
+use protocol::{BrokerId, TopicPartition};
+
+use super::{Obstacle, Round, operators};
+use crate::decisions::free_space::Fit;
+
+/// Why no broker can take a replica now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NoDestination {
+    /// A suitable broker has to finish other copies first.
+    Busy,
+    Blocked(Obstacle),
+}
+
+/// A replica that needs another broker.
+pub(super) struct Vacancy<'a> {
+    pub(super) tp: TopicPartition,
+    pub(super) partition: &'a PartitionRegistration,
+    /// The partition's target replicas so far, including `replaced`.
+    pub(super) target: &'a [BrokerId],
+    pub(super) replaced: BrokerId,
+}
+
+/// A broker for a replica that has to move. It shares a rack with another replica only if no other rack can take it
+/// and none is merely restarting.
+pub(super) fn choose(round: &Round<'_>, vacancy: &Vacancy<'_>) -> Result<BrokerId, NoDestination> {
+    let (new_racks, used_racks) = candidates(round, vacancy);
+    if let Some(decided) = best(round, vacancy, &new_racks, |_| true) {
+        return decided;
+    }
+    let is_restarting = |broker: &&&BrokerRegistration| {
+        broker.rack.is_some() && !broker.is_eligible() && round.absences.is_brief(broker.id, round.now)
+    };
+    if let Some(broker) = new_racks.iter().find(is_restarting) {
+        return Err(NoDestination::Blocked(Obstacle::RackUnavailable(broker.id)));
+    }
+    best(round, vacancy, &used_racks, |_| true).unwrap_or_else(|| {
+        let all = [new_racks, used_racks].concat();
+        Err(NoDestination::Blocked(obstacle(round, vacancy, &all)))
+    })
+}
+
+/// A broker in a rack that the partition is not in yet, for a move that is not urgent.
+pub(super) fn choose_in_new_rack(
+    round: &Round<'_>,
+    vacancy: &Vacancy<'_>,
+) -> Result<BrokerId, NoDestination> {
+    let (new_racks, _) = candidates(round, vacancy);
+    let allowed = |id| round.allows_optional_move(vacancy.tp, vacancy.replaced, id);
+    best(round, vacancy, &new_racks, allowed)
+        .unwrap_or_else(|| Err(NoDestination::Blocked(obstacle(round, vacancy, &new_racks))))
+}
+
+/// The brokers that could hold the replica, dead or alive: those in racks that no remaining replica is in, and the rest.
+fn candidates<'a>(
+    round: &Round<'a>,
+    vacancy: &Vacancy<'_>,
+) -> (Vec<&'a BrokerRegistration>, Vec<&'a BrokerRegistration>) {
+    let brokers = &round.view.image.brokers;
+    let by_operator = operators::is_reassigning(round.view.image, vacancy.tp);
+    let stays = |id: &&BrokerId| **id != vacancy.replaced && !round.leaving.contains(id);
+    let staying = vacancy.target.iter().filter(stays);
+    let racks: Vec<_> = staying.filter_map(|id| Some(&brokers.get(id)?.rack)).collect();
+    brokers
+        .values()
+        .map(|broker| &**broker)
+        .filter(|broker| broker.id == vacancy.replaced || !vacancy.target.contains(&broker.id))
+        .filter(|broker| !round.leaving.contains(&broker.id))
+        // Keeping a replica that an operator is removing would undo their reassignment.
+        .filter(|broker| !(by_operator && vacancy.partition.removing.contains(&broker.id)))
+        .partition(|broker| !racks.contains(&&broker.rack))
+}
+
+/// The best of the brokers; `None` if none of them can take the replica, now or after its other copies.
+fn best(
+    round: &Round<'_>,
+    vacancy: &Vacancy<'_>,
+    brokers: &[&BrokerRegistration],
+    allowed: impl Fn(BrokerId) -> bool,
+) -> Option<Result<BrokerId, NoDestination>> {
+    let Vacancy { tp, partition, .. } = *vacancy;
+    let live = || {
+        let live = brokers.iter().filter(|broker| broker.is_eligible());
+        live.map(|broker| broker.id).filter(|&id| id != vacancy.replaced)
+    };
+    // A replica that an earlier target was going to remove needs no copy.
+    let is_usable = |&id: &BrokerId| {
+        partition.replicas.contains(&id)
+            && !round.view.image.is_replica_offline(partition, id)
+            && !round.view.disks.full.holds(partition, id)
+    };
+    if let Some(holder) = live().find(is_usable) {
+        return Some(Ok(holder));
+    }
+    let size = round.view.disks.partition_size(tp, partition);
+    let fit = |id: BrokerId| {
+        let is_possible = !partition.replicas.contains(&id)
+            && round.can_open_files(id)
+            && !round.is_avoided(tp, id)
+            && allowed(id);
+        let fit = is_possible.then(|| round.placer.space.fit(id, size));
+        fit.filter(|&fit| fit != Fit::TooLarge)
+    };
+    let ranked = live()
+        .filter(|&id| round.has_capacity(id))
+        .filter_map(|id| Some((fit(id)?, round.replica_count(id), round.placer.tie_break(id), id)));
+    let busy = || live().filter(|&id| !round.has_capacity(id)).filter_map(fit);
+    match ranked.min() {
+        // A tight disk must not get replicas just because the roomy ones are busy.
+        Some((Fit::Tight, ..)) if busy().any(|fit| fit == Fit::Ample) => Some(Err(NoDestination::Busy)),
+        Some((.., id)) => Some(Ok(id)),
+        None => busy().next().map(|_| Err(NoDestination::Busy)),
+    }
+}
+
+/// Why none of these brokers can take the replica.
+fn obstacle(round: &Round<'_>, vacancy: &Vacancy<'_>, brokers: &[&BrokerRegistration]) -> Obstacle {
+    let Vacancy { tp, partition, .. } = *vacancy;
+    let others = brokers.iter().filter(|broker| broker.id != vacancy.replaced);
+    let (live, down): (Vec<&BrokerRegistration>, Vec<_>) =
+        others.copied().partition(|broker| broker.is_eligible());
+    let is_destination_full = round.without_space.contains(&(tp, vacancy.replaced));
+    if is_destination_full || live.iter().any(|broker| round.can_open_files(broker.id)) {
+        Obstacle::NoSpace
+    } else if let Some(broker) = live.first() {
+        Obstacle::FileLimit(broker.id)
+    } else if let Some(broker) = down.first() {
+        Obstacle::BrokerDown(broker.id)
+    } else if partition.adding.contains(&vacancy.replaced) && !round.leaving.contains(&vacancy.replaced) {
+        Obstacle::BrokerDown(vacancy.replaced)
+    } else {
+        Obstacle::NoBroker
+    }
+}

@@ -1,0 +1,87 @@
+//! What operators have asked for, which the balancer must not undo.
+
+use std::collections::BTreeMap;
+
+use metadata::ClusterImage;
+use protocol::grpc::v1::MoveReason;
+use protocol::{BrokerId, TopicPartition};
+
+use super::{Now, Reason};
+
+/// Why the balancer last moved the partition; `None` if an operator did, or if it is not known who did.
+pub(super) fn automatic_reason(image: &ClusterImage, tp: TopicPartition) -> Option<Reason> {
+    Reason::from_record(image.assignment_origins.get(&tp)?.reason)
+}
+
+/// Whether an operator's reassignment is in progress. One that an older controller started counts as an operator's.
+pub(super) fn is_reassigning(image: &ClusterImage, tp: TopicPartition) -> bool {
+    image.reassigned.contains(&tp) && automatic_reason(image, tp).is_none()
+}
+
+/// The brokers that an operator named for the partition.
+pub(super) fn pinned(image: &ClusterImage, tp: TopicPartition) -> Vec<BrokerId> {
+    match image.assignment_origins.get(&tp) {
+        Some(origin) => origin.pinned.clone(),
+        None => {
+            let in_progress = image.partition(tp).filter(|partition| partition.is_reassigned());
+            in_progress
+                .map(|partition| partition.target())
+                .unwrap_or_default()
+        }
+    }
+}
+
+pub(super) fn is_pinned(image: &ClusterImage, tp: TopicPartition, broker: BrokerId) -> bool {
+    pinned(image, tp).contains(&broker)
+}
+
+/// Brokers that were already down when an operator named them. The operator expects them back, so their recovery
+/// delay starts again for that partition.
+///
+/// A new active controller does not know when a broker went down, and assumes this of every pinned broker that is down.
+#[derive(Debug, Default)]
+pub(super) struct NamedWhileDown(BTreeMap<TopicPartition, Grace>);
+
+#[derive(Debug)]
+struct Grace {
+    brokers: Vec<BrokerId>,
+    ends: Now,
+}
+
+impl NamedWhileDown {
+    /// Looks at a partition that differs between two images.
+    pub(super) fn observe(
+        &mut self,
+        before: &ClusterImage,
+        image: &ClusterImage,
+        tp: TopicPartition,
+        ends: Now,
+    ) {
+        let origin = image.assignment_origins.get(&tp);
+        let is_request = match origin {
+            Some(new) => new.reason == MoveReason::Operator && origin != before.assignment_origins.get(&tp),
+            None => image.reassigned.contains(&tp) && !before.reassigned.contains(&tp),
+        };
+        if !is_request {
+            return;
+        }
+        let mut brokers = pinned(image, tp);
+        brokers.retain(|id| image.brokers.get(id).is_some_and(|broker| broker.fenced));
+        if brokers.is_empty() {
+            self.0.remove(&tp);
+        } else {
+            self.0.insert(tp, Grace { brokers, ends });
+        }
+    }
+
+    pub(super) fn expire(&mut self, image: &ClusterImage, now: Now) {
+        self.0
+            .retain(|&tp, grace| now < grace.ends || is_reassigning(image, tp));
+    }
+
+    /// When the broker's restarted delay ends, if the operator named it while it was down.
+    pub(super) fn grace_ends(&self, tp: TopicPartition, broker: BrokerId) -> Option<Now> {
+        let grace = self.0.get(&tp)?;
+        grace.brokers.contains(&broker).then_some(grace.ends)
+    }
+}

@@ -1,0 +1,174 @@
+//! One round of the balancer: what it works from, and what it has decided so far.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::{AssignmentOrigin, configs::is_drained};
+use protocol::grpc::v1::{MetadataRecord, MoveReason};
+use protocol::{BrokerId, TopicPartition};
+
+use super::absences::Absences;
+use super::report::StuckList;
+use super::{Move, Obstacle, Reason, operators};
+use crate::decisions::{Now, Placer, View, free_space::copies_without_space, reassignments::reassign};
+
+/// Replicas that are built on one broker at a time: enough to keep its disk busy, few enough that a partition is soon
+/// whole.
+const COPIES_PER_BROKER: usize = 10;
+
+pub(super) struct Round<'a> {
+    pub(super) view: View<'a>,
+    pub(super) now: Now,
+    pub(super) absences: &'a Absences,
+    pub(super) placer: Placer<'a>,
+    /// Brokers that replicas are to leave: gone for long, unregistered or drained.
+    pub(super) leaving: BTreeSet<BrokerId>,
+    /// Copies in progress that do not fit on their destination.
+    pub(super) without_space: BTreeSet<(TopicPartition, BrokerId)>,
+    avoided: &'a BTreeMap<(TopicPartition, BrokerId), Now>,
+    /// Copies that are making progress, by destination; operators' too.
+    copies: BTreeMap<BrokerId, usize>,
+    /// Replicas that brokers got in this round. The view does not show them.
+    added: BTreeMap<BrokerId, usize>,
+    moved: BTreeSet<TopicPartition>,
+    pub(super) moves: Vec<Move>,
+    pub(super) records: Vec<MetadataRecord>,
+    pub(super) stuck: StuckList,
+}
+
+impl<'a> Round<'a> {
+    pub(super) fn new(
+        view: View<'a>,
+        absences: &'a Absences,
+        avoided: &'a BTreeMap<(TopicPartition, BrokerId), Now>,
+        now: Now,
+        seed: u64,
+    ) -> Self {
+        let image = view.image;
+        let drained = image.brokers.keys().copied().filter(|&id| is_drained(image, id));
+        let without_space = copies_without_space(view);
+        // A stalled copy takes no slot, or ten of them would block all healing towards their broker.
+        let mut copies = BTreeMap::new();
+        for &tp in &image.reassigned {
+            let Some(partition) = image.partition(tp).filter(|partition| partition.leader.is_some()) else {
+                continue;
+            };
+            for &id in partition.adding.iter().filter(|id| !partition.isr.contains(id)) {
+                if !image.is_replica_offline(partition, id) && !view.disks.full.holds(partition, id) {
+                    *copies.entry(id).or_default() += 1;
+                }
+            }
+        }
+        Self {
+            view,
+            now,
+            absences,
+            placer: Placer::new(view, seed),
+            leaving: absences.gone(image).chain(drained).collect(),
+            without_space,
+            avoided,
+            copies,
+            added: BTreeMap::new(),
+            moved: BTreeSet::new(),
+            moves: Vec::new(),
+            records: Vec::new(),
+            stuck: StuckList::default(),
+        }
+    }
+
+    /// Starts or redirects the partition's reassignment; whether it could.
+    pub(super) fn reassign(&mut self, tp: TopicPartition, target: &[BrokerId], reason: Reason) -> bool {
+        let image = self.view.image;
+        // The view does not have what this round has decided: a second record would contradict the first.
+        let Some(partition) = image.partition(tp).filter(|_| !self.has_moved(tp)) else {
+            return false;
+        };
+        let origin = AssignmentOrigin {
+            // An operator's reassignment stays theirs when one broker in it is replaced, so it is never called off.
+            reason: if operators::is_reassigning(image, tp) {
+                MoveReason::Operator
+            } else {
+                reason.to_record()
+            },
+            pinned: operators::pinned(image, tp),
+        };
+        match reassign(self.view, tp, target, origin, &mut self.placer) {
+            Ok(Some(record)) => {
+                for &new in target.iter().filter(|id| !partition.replicas.contains(id)) {
+                    *self.copies.entry(new).or_default() += 1;
+                    *self.added.entry(new).or_default() += 1;
+                }
+                self.records.push(record);
+                self.moved.insert(tp);
+                self.moves.push(Move {
+                    partition: tp,
+                    from: partition.target(),
+                    to: target.to_vec(),
+                    reason,
+                });
+                true
+            }
+            Ok(None) => false,
+            Err(error) => {
+                tracing::debug!(%tp, %error, "a replica cannot be moved");
+                false
+            }
+        }
+    }
+
+    pub(super) fn has_moved(&self, tp: TopicPartition) -> bool {
+        self.moved.contains(&tp)
+    }
+
+    pub(super) fn is_copying(&self) -> bool {
+        !self.copies.is_empty()
+    }
+
+    /// Whether a broker can start another copy now.
+    pub(super) fn has_capacity(&self, broker: BrokerId) -> bool {
+        let copies = self.copies.get(&broker);
+        copies.is_none_or(|&copies| copies < COPIES_PER_BROKER)
+    }
+
+    /// The broker's replicas, including those it got in this round.
+    pub(super) fn replica_count(&self, broker: BrokerId) -> usize {
+        let held = match self.view.image.partitions_by_broker.get(&broker) {
+            Some(held) => held.len(),
+            None => 0,
+        };
+        held + self.added.get(&broker).copied().unwrap_or(0)
+    }
+
+    /// Whether the broker's file limit allows one more replica.
+    pub(super) fn can_open_files(&self, broker: BrokerId) -> bool {
+        self.view
+            .replica_limits
+            .allows(broker, self.replica_count(broker) + 1)
+    }
+
+    pub(super) fn is_avoided(&self, tp: TopicPartition, broker: BrokerId) -> bool {
+        self.avoided.contains_key(&(tp, broker))
+    }
+
+    /// Whether a move that is not urgent may take the partition's replica from one broker to another.
+    pub(super) fn allows_optional_move(&self, tp: TopicPartition, from: BrokerId, to: BrokerId) -> bool {
+        self.can_open_files(to)
+            && !self.is_avoided(tp, to)
+            && self.placer.space.allows_optional_move(tp, from, to)
+    }
+
+    /// Reports that none of the broker's replicas can leave it.
+    pub(super) fn report_all_stuck(&mut self, broker: BrokerId, why: Obstacle) {
+        for &tp in self
+            .view
+            .image
+            .partitions_by_broker
+            .get(&broker)
+            .into_iter()
+            .flatten()
+        {
+            if !self.stuck.push(tp, broker, why) {
+                break;
+            }
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Why reassignments in progress cannot complete, whoever started them.
+
+use std::collections::BTreeSet;
+
+use metadata::PartitionRegistration;
+use protocol::{BrokerId, TopicPartition};
+
+use super::report::StuckList;
+use super::{Obstacle, Stuck};
+use crate::decisions::{View, free_space::copies_without_space};
+
+/// The reassignments that wait for something other than their copies.
+pub fn stalled_reassignments(view: View<'_>) -> Vec<Stuck> {
+    let without_space = copies_without_space(view);
+    let mut stuck = StuckList::default();
+    for &tp in &view.image.reassigned {
+        let Some(partition) = view.image.partition(tp) else {
+            continue;
+        };
+        let Some((awaited, why)) = stall(view, tp, partition, &without_space) else {
+            continue;
+        };
+        if partition.removing.is_empty() {
+            stuck.push(tp, awaited, why);
+        }
+        for &leaving in &partition.removing {
+            stuck.push(tp, leaving, why);
+        }
+    }
+    stuck.into_vec()
+}
+
+/// The broker that the reassignment waits for, and why.
+fn stall(
+    view: View<'_>,
+    tp: TopicPartition,
+    partition: &PartitionRegistration,
+    without_space: &BTreeSet<(TopicPartition, BrokerId)>,
+) -> Option<(BrokerId, Obstacle)> {
+    let mut lagging = partition.target();
+    lagging.retain(|id| !partition.isr.contains(id));
+    if partition.leader.is_none() {
+        return Some((*lagging.first()?, Obstacle::NoLeader));
+    }
+    // While new replicas are being copied, the reassignment may well complete without the other lagging ones.
+    if lagging.iter().any(|id| partition.adding.contains(id)) {
+        lagging.retain(|id| partition.adding.contains(id));
+    }
+    lagging.into_iter().find_map(|id| {
+        let why = if !view.is_eligible(id) {
+            Obstacle::BrokerDown(id)
+        } else if view.image.is_replica_offline(partition, id) {
+            Obstacle::DirectoryOffline(id)
+        } else if without_space.contains(&(tp, id)) || view.disks.full.holds(partition, id) {
+            Obstacle::DestinationFull(id)
+        } else {
+            return None;
+        };
+        Some((id, why))
+    })
+}

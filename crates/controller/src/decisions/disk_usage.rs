@@ -1,0 +1,152 @@
+//! Replica sizes and free disk space, as brokers report them in heartbeats. Older brokers report no free space and
+//! only the sizes of large replicas; what is not reported is unknown, and never keeps a replica from being placed.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::LazyLock;
+
+use metadata::{ClusterImage, PartitionRegistration};
+use protocol::grpc::v1::{Heartbeat, ReplicaBytes};
+use protocol::{BrokerId, DirectoryId, PartitionIndex, TopicId, TopicPartition};
+
+use super::{FullDirectories, Now};
+
+/// What the active controller knows about the brokers' disks.
+#[derive(Clone, Debug, Default)]
+pub struct DiskUsage {
+    /// Log directories that reject produce requests for lack of space.
+    pub full: FullDirectories,
+    brokers: BTreeMap<BrokerId, BrokerUsage>,
+    /// Brokers that were alive when this controller became active and have not sent it a heartbeat yet.
+    awaited: BTreeSet<BrokerId>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct BrokerUsage {
+    /// The size of all replicas together, and when it was reported.
+    total: Option<(u64, Now)>,
+    /// Very small replicas are left out.
+    replicas: HashMap<TopicPartition, u64>,
+    directories: BTreeMap<DirectoryId, Space>,
+}
+
+/// The disk of one log directory, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Space {
+    pub(super) total: u64,
+    /// Free space above the reserve.
+    pub(super) usable: u64,
+    /// `usable` when replica sizes were last reported. Sizes arrive less often than free space, so comparing them
+    /// with `usable` would count the bytes copied since then twice.
+    pub(super) usable_with_sizes: u64,
+}
+
+static UNKNOWN: LazyLock<DiskUsage> = LazyLock::new(DiskUsage::default);
+
+impl DiskUsage {
+    /// For decisions that place no replicas.
+    pub fn unknown() -> &'static Self {
+        &UNKNOWN
+    }
+
+    /// The state of a controller that has just become active: every live broker is yet to report.
+    pub fn awaiting(image: &ClusterImage) -> Self {
+        Self {
+            awaited: image.live_brokers().map(|broker| broker.id).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Records the sizes and the free space in a heartbeat.
+    pub fn on_heartbeat(&mut self, broker: BrokerId, heartbeat: &Heartbeat, now: Now) {
+        self.awaited.remove(&broker);
+        let usage = self.brokers.entry(broker).or_default();
+        if let Some(sizes) = &heartbeat.replica_bytes {
+            usage.update_sizes(sizes, now);
+        }
+        let directories = heartbeat.log_dir_space.iter().filter_map(|reported| {
+            let id = DirectoryId::from_slice(&reported.directory_id)?;
+            let earlier = usage.directories.get(&id);
+            let earlier = earlier.filter(|_| heartbeat.replica_bytes.is_none());
+            let space = Space {
+                total: reported.total_bytes,
+                usable: reported.usable_bytes,
+                usable_with_sizes: earlier.map_or(reported.usable_bytes, |space| space.usable_with_sizes),
+            };
+            Some((id, space))
+        });
+        usage.directories = directories.collect();
+    }
+
+    /// Whether every live broker has reported. One that never does is fenced after the session timeout.
+    pub(super) fn is_complete(&self, image: &ClusterImage) -> bool {
+        let mut awaited = self.awaited.iter().filter_map(|id| image.brokers.get(id));
+        awaited.all(|broker| broker.fenced)
+    }
+
+    pub(super) fn space(&self, broker: BrokerId, directory: DirectoryId) -> Option<Space> {
+        self.brokers.get(&broker)?.directories.get(&directory).copied()
+    }
+
+    pub(super) fn reports_space(&self, broker: BrokerId) -> bool {
+        let usage = self.brokers.get(&broker);
+        usage.is_some_and(|usage| !usage.directories.is_empty())
+    }
+
+    /// The bytes on each of the brokers; `None` unless all of them have reported after `since`.
+    pub(super) fn totals(&self, brokers: &BTreeSet<BrokerId>, since: Now) -> Option<Vec<(u64, BrokerId)>> {
+        let total = |&id: &BrokerId| {
+            let (total, reported_at) = self.brokers.get(&id)?.total?;
+            (reported_at > since).then_some((total, id))
+        };
+        brokers.iter().map(total).collect()
+    }
+
+    /// The broker's replicas with a size in the range, largest first.
+    pub(super) fn largest(
+        &self,
+        broker: BrokerId,
+        range: std::ops::RangeInclusive<u64>,
+    ) -> Vec<(u64, TopicPartition)> {
+        let usage = self.brokers.get(&broker);
+        let mut replicas: Vec<_> = usage
+            .into_iter()
+            .flat_map(|usage| &usage.replicas)
+            .filter(|(_, size)| range.contains(size))
+            .map(|(&tp, &size)| (size, tp))
+            .collect();
+        replicas.sort_unstable_by(|a, b| b.cmp(a));
+        replicas
+    }
+
+    pub(super) fn replica_size(&self, broker: BrokerId, tp: TopicPartition) -> u64 {
+        let usage = self.brokers.get(&broker);
+        let size = usage.and_then(|usage| usage.replicas.get(&tp));
+        size.copied().unwrap_or(0)
+    }
+
+    /// The size of a complete copy: that of the largest in-sync replica.
+    pub(super) fn partition_size(&self, tp: TopicPartition, partition: &PartitionRegistration) -> u64 {
+        let sizes = partition.isr.iter().map(|&id| self.replica_size(id, tp));
+        sizes.max().unwrap_or(0)
+    }
+}
+
+impl BrokerUsage {
+    fn update_sizes(&mut self, sizes: &ReplicaBytes, now: Now) {
+        if sizes.anew {
+            self.replicas.clear();
+        }
+        self.total = Some((sizes.total, now));
+        for sized in &sizes.changed {
+            let Some(topic_id) = TopicId::from_slice(&sized.topic_id) else {
+                continue;
+            };
+            let tp = TopicPartition::new(topic_id, PartitionIndex(sized.partition));
+            if sized.bytes == 0 {
+                self.replicas.remove(&tp);
+            } else {
+                self.replicas.insert(tp, sized.bytes);
+            }
+        }
+    }
+}

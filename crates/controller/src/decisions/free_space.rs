@@ -1,0 +1,176 @@
+//! The space that log directories will have left once the copies in progress are complete.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::grpc::v1::MoveReason;
+use protocol::{BrokerId, DirectoryId, TopicPartition};
+
+use super::View;
+
+/// A copy must leave this fraction of the disk free above the reserve, up to [`MAX_HEADROOM`]: the partitions on the
+/// disk grow while it runs.
+const HEADROOM_DIVISOR: u64 = 20;
+const MAX_HEADROOM: u64 = 1 << 30;
+/// A disk with less than this percentage free gets a replica only if no other does as well.
+const AMPLE_PERCENT: u64 = 20;
+/// Brokers report a replica's size again when it has changed by this fraction, so it may be that much larger.
+const SIZE_ERROR_DIVISOR: u64 = 20;
+
+/// How well a new replica fits on a disk; the best sorts first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fit {
+    /// Plenty of space remains, or the broker does not report its space.
+    Ample,
+    Tight,
+    TooLarge,
+}
+
+/// Free space minus the bytes that are yet to be copied.
+#[derive(Debug)]
+pub(super) struct FreeSpace<'a> {
+    view: View<'a>,
+    /// Bytes yet to be copied into each directory.
+    pending: BTreeMap<(BrokerId, DirectoryId), u64>,
+}
+
+/// A replica that is not in sync, on a live broker.
+struct PendingCopy {
+    broker: BrokerId,
+    directory: DirectoryId,
+    remaining: u64,
+}
+
+impl<'a> FreeSpace<'a> {
+    /// Accounts for every reassignment in progress.
+    pub(super) fn new(view: View<'a>) -> Self {
+        let mut space = Self {
+            view,
+            pending: BTreeMap::new(),
+        };
+        for &tp in &view.image.reassigned {
+            space.reserve_for_lagging_replicas(tp);
+        }
+        space
+    }
+
+    /// Accounts for what the partition's out-of-sync replicas still have to fetch.
+    pub(super) fn reserve_for_lagging_replicas(&mut self, tp: TopicPartition) {
+        for copy in pending_copies(self.view, tp) {
+            self.reserve(copy.broker, copy.directory, copy.remaining);
+        }
+    }
+
+    pub(super) fn reserve(&mut self, broker: BrokerId, directory: DirectoryId, bytes: u64) {
+        let pending = self.pending.entry((broker, directory)).or_default();
+        *pending = pending.saturating_add(bytes);
+    }
+
+    /// How well a replica of `size` bytes fits into the directory.
+    pub(super) fn fit_in(&self, broker: BrokerId, directory: DirectoryId, size: u64) -> Fit {
+        if self.view.disks.full.contains(broker, directory) {
+            return Fit::TooLarge;
+        }
+        match self.left(broker, directory, size) {
+            None => Fit::Ample,
+            Some((left, total)) if left <= MAX_HEADROOM.min(total / HEADROOM_DIVISOR) => Fit::TooLarge,
+            Some((left, total)) if percent(left, total) < AMPLE_PERCENT => Fit::Tight,
+            Some(_) => Fit::Ample,
+        }
+    }
+
+    /// How well it fits into the best of the broker's online directories.
+    pub(super) fn fit(&self, broker: BrokerId, size: u64) -> Fit {
+        let fits = self.directories(broker).map(|id| self.fit_in(broker, id, size));
+        fits.min().unwrap_or(Fit::Ample)
+    }
+
+    /// Whether a move that is not urgent may go to `to`. It must not leave that disk both tight and fuller than the
+    /// one it comes from, or evening out replica counts would fill small disks.
+    pub(super) fn allows_optional_move(&self, tp: TopicPartition, from: BrokerId, to: BrokerId) -> bool {
+        let Some(partition) = self.view.image.partition(tp) else {
+            return false;
+        };
+        let size = self.view.disks.partition_size(tp, partition);
+        let free_percent = |broker, directory, size| {
+            let (left, total) = self.left(broker, directory, size)?;
+            Some(percent(left, total))
+        };
+        match self.fit(to, size) {
+            Fit::Ample => true,
+            Fit::TooLarge => false,
+            Fit::Tight => {
+                let source = partition.directory_of(from);
+                let source = source.and_then(|directory| free_percent(from, directory, 0));
+                let after = self.directories(to).filter_map(|id| free_percent(to, id, size));
+                // One point of slack, for brokers that share a file system.
+                source
+                    .zip(after.max())
+                    .is_some_and(|(source, after)| after + 1 >= source)
+            }
+        }
+    }
+
+    fn directories(&self, broker: BrokerId) -> impl Iterator<Item = DirectoryId> {
+        let registration = self.view.image.brokers.get(&broker).into_iter();
+        registration.flat_map(|registration| registration.log_dirs.iter().copied())
+    }
+
+    /// The usable bytes that a replica of `size` would leave, and the disk's size; `None` if they are unknown.
+    fn left(&self, broker: BrokerId, directory: DirectoryId, size: u64) -> Option<(u64, u64)> {
+        let space = self.view.disks.space(broker, directory)?;
+        let pending = self.pending.get(&(broker, directory)).copied().unwrap_or(0);
+        let needed = pending.saturating_add(size);
+        let needed = needed.saturating_add(needed / SIZE_ERROR_DIVISOR);
+        Some((space.usable.saturating_sub(needed), space.total))
+    }
+}
+
+/// New replicas of reassignments whose directory is full, or will be before the copy is complete. If several compete
+/// for a directory, operators' copies get the space first, and then the copies that are closest to completion.
+pub(super) fn copies_without_space(view: View<'_>) -> BTreeSet<(TopicPartition, BrokerId)> {
+    let mut by_directory: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for &tp in &view.image.reassigned {
+        let Some(partition) = view.image.partition(tp) else {
+            continue;
+        };
+        let origin = view.image.assignment_origins.get(&tp);
+        let is_automatic = origin.is_some_and(|origin| origin.reason != MoveReason::Operator);
+        for copy in pending_copies(view, tp).filter(|copy| partition.adding.contains(&copy.broker)) {
+            let copies = by_directory.entry((copy.broker, copy.directory)).or_default();
+            copies.push((is_automatic, copy.remaining, tp));
+        }
+    }
+    let mut without_space = BTreeSet::new();
+    for ((broker, directory), mut copies) in by_directory {
+        copies.sort_unstable();
+        let is_full = view.disks.full.contains(broker, directory);
+        let space = view.disks.space(broker, directory);
+        let mut usable = space.map_or(u64::MAX, |space| space.usable_with_sizes);
+        for (_, remaining, tp) in copies {
+            if is_full || remaining > usable {
+                without_space.insert((tp, broker));
+            }
+            usable = usable.saturating_sub(remaining);
+        }
+    }
+    without_space
+}
+
+fn pending_copies(view: View<'_>, tp: TopicPartition) -> impl Iterator<Item = PendingCopy> {
+    view.image.partition(tp).into_iter().flat_map(move |partition| {
+        let size = view.disks.partition_size(tp, partition);
+        let replicas = partition.replicas.iter().zip(&partition.directories);
+        replicas
+            .filter(move |(id, _)| !partition.isr.contains(id) && view.is_eligible(**id))
+            .map(move |(&broker, &directory)| PendingCopy {
+                broker,
+                directory,
+                remaining: size.saturating_sub(view.disks.replica_size(broker, tp)),
+            })
+    })
+}
+
+fn percent(part: u64, total: u64) -> u64 {
+    let percent = (u128::from(part) * 100).checked_div(total.into());
+    percent.map_or(0, |percent| percent.min(100) as u64)
+}
