@@ -76,6 +76,7 @@ async fn ask(broker: &BrokerContext, places: &BTreeSet<Place>) -> BTreeMap<Place
             topic: topic.to_string(),
             partition: *partition,
             at: Some(At::Latest(LatestOffset {})),
+            read_committed: false,
         })
         .collect();
     let answers = Leaders(broker).find_offsets(queries, Reach::Cluster).await;

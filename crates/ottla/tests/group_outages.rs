@@ -69,6 +69,7 @@ async fn reset(cluster: &Cluster, broker: usize, group: &str, to: To) -> ResetGr
         topics: Vec::new(),
         to: Some(to),
         execute: true,
+        read_committed: false,
     };
     let answer = cluster.admin(broker).reset_group_offsets(request).await;
     answer.unwrap().into_inner()

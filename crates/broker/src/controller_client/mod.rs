@@ -5,11 +5,13 @@
 //! answered that it is not the active one, or repeating it changes nothing. Otherwise an answer that did
 //! not come is an outcome that nobody knows, and the caller is told so.
 
+mod barrier;
 mod error;
 mod locator;
 mod voter_notes;
 
 use std::error::Error as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::grpc::v1::controller_client::ControllerClient as ControllerRpc;
@@ -71,6 +73,7 @@ trait Reply {
 pub struct ControllerClient {
     locator: ControllerLocator,
     images: ImageStore,
+    barrier: Arc<barrier::Barrier>,
 }
 
 macro_rules! calls {
@@ -153,7 +156,11 @@ calls! {
 impl ControllerClient {
     /// Over the controllers that `locator` finds, for a broker whose own view is `images`.
     pub fn new(locator: ControllerLocator, images: ImageStore) -> Self {
-        Self { locator, images }
+        Self {
+            locator,
+            images,
+            barrier: Arc::default(),
+        }
     }
 
     /// Who is believed to be the active controller.

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::internal_topic::{InternalTopic, TopicPlan};
+use super::leadership::{LeadershipCheck, ResponseKind};
 use crate::clock::ClusterClock;
 use crate::config::GroupSettings;
 use crate::controller_client::ControllerClient;
@@ -41,6 +42,7 @@ pub struct GroupCoordinator {
     images: ImageStore,
     shards: Shards<GroupShard>,
     topic: InternalTopic,
+    leadership: LeadershipCheck,
 }
 
 /// Where a group is coordinated, or why that is not known; the sentence is for the client.
@@ -74,11 +76,17 @@ impl GroupCoordinator {
         settings: &GroupSettings,
         started: Instant,
     ) -> Self {
+        let leadership = LeadershipCheck {
+            topic: CONSUMER_OFFSETS,
+            images: images.clone(),
+            controller: controller.clone(),
+        };
         let topic = InternalTopic::new(images.clone(), controller, offsets_topic(settings), started);
         Self {
             images,
             shards,
             topic,
+            leadership,
         }
     }
 
@@ -104,13 +112,23 @@ impl GroupCoordinator {
         let api_version = caller.api_version;
         let refusal = request.clone();
         let answered = match request.group_id().map(str::to_owned) {
-            Some(group) => {
-                let call = GroupCall { caller, request };
-                self.shards.ask(&self.images.current(), &group, call).await
-            }
+            Some(group) => self.ask(&group, GroupCall { caller, request }).await,
             None => Err(ErrorCode::InvalidRequest),
         };
         answered.unwrap_or_else(|error| refusal.refused(api_version, error))
+    }
+
+    async fn ask(&self, group: &str, call: GroupCall) -> Result<GroupReply, ErrorCode> {
+        let image = self.images.current();
+        let reply = self.shards.ask(&image, group, call).await?;
+        let kind = match &reply {
+            reply if reply.has_final_error() => ResponseKind::FinalError,
+            // The in-sync replicas have acknowledged the commit in this leader epoch.
+            GroupReply::CommitOffsets(_) | GroupReply::CommitInTransaction(_) => return Ok(reply),
+            _ => ResponseKind::Ordinary,
+        };
+        self.leadership.confirm(&image, group, kind).await?;
+        Ok(reply)
     }
 
     /// Has every shard on this broker answer a question about all groups. An error of one, such as that

@@ -1,21 +1,25 @@
 //! What a partition's leader, or a group's coordinator, asks before it takes the first batch of a transaction: whether
 //! the partition belongs to it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use coordinator::transaction::{
     AddPartitions, Partitions, Producer, TransactionReply, TransactionRequest, TransactionalId,
     VerifyPartitions,
 };
-use protocol::ErrorCode;
 use protocol::batch::TransactionVersion;
+use protocol::{ErrorCode, TopicId};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::known_partitions::knows_partitions;
 use super::transactions::coordinator_of;
 use crate::context::BrokerContext;
 
 /// For how long a coordinator may think about it: a little more than it takes to commit what it writes.
 const PATIENCE: Duration = Duration::from_secs(6);
+/// How long a coordinator waits for its metadata to show the partitions before the producer has to retry.
+const METADATA_WAIT: Duration = Duration::from_millis(500);
 
 /// A producer has written to partitions for the first time in its transaction.
 #[derive(Clone, Debug)]
@@ -24,6 +28,8 @@ pub(crate) struct JoinTransaction {
     pub(crate) producer: Producer,
     /// A group stands for its partition of `__consumer_offsets`.
     pub(crate) partitions: Partitions,
+    /// The ids of their topics on the asking broker. Empty if that broker's release does not send them.
+    pub(crate) topic_ids: BTreeSet<TopicId>,
     /// The producer's protocol: by V1 it has added them before, by V2 they are added now.
     pub(crate) version: TransactionVersion,
 }
@@ -70,8 +76,14 @@ pub(crate) async fn join_here(
         transactional_id,
         producer,
         partitions,
+        topic_ids,
         version,
     } = asked;
+    let mut images = broker.images.subscribe();
+    let known = images.wait_for(|image| knows_partitions(image, &partitions, &topic_ids));
+    if !matches!(timeout(METADATA_WAIT, known).await, Ok(Ok(_))) {
+        return Err(ErrorCode::UnknownTopicOrPartition);
+    }
     let id = transactional_id.clone();
     let request = match version {
         TransactionVersion::V1 => TransactionRequest::Verify(VerifyPartitions {
@@ -123,6 +135,8 @@ fn for_producer(error: ErrorCode, version: TransactionVersion) -> ErrorCode {
             ErrorCode::NotEnoughReplicas
         }
         (error, _) if is_elsewhere(error) => ErrorCode::NotEnoughReplicas,
+        // The metadata of the leader or of the coordinator lags. The producer must not conclude that the topic is gone.
+        (ErrorCode::UnknownTopicOrPartition, _) => ErrorCode::NotEnoughReplicas,
         // Producers know the other code from coordinators alone.
         (ErrorCode::ProducerFenced, _) => ErrorCode::InvalidProducerEpoch,
         (error, _) => error,
@@ -150,6 +164,11 @@ mod tests {
             (V1, ErrorCode::NotCoordinator, ErrorCode::NotEnoughReplicas),
             (V2, ErrorCode::NetworkException, ErrorCode::NotEnoughReplicas),
             (V2, ErrorCode::RequestTimedOut, ErrorCode::NotEnoughReplicas),
+            (
+                V2,
+                ErrorCode::UnknownTopicOrPartition,
+                ErrorCode::NotEnoughReplicas,
+            ),
             (V2, ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch),
             (
                 V1,

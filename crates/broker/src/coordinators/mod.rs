@@ -4,6 +4,8 @@
 mod groups;
 mod internal_topic;
 mod joining;
+mod known_partitions;
+mod leadership;
 mod markers;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -1,6 +1,7 @@
 //! What a broker answers about groups whose shards it does not serve, not yet or not at all.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use coordinator::runtime::Shards;
 use kafka_protocol::messages::{HeartbeatRequest, ListGroupsRequest, SyncGroupRequest};
@@ -14,10 +15,12 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::GroupCoordinator;
+use super::known_partitions::knows_partitions;
+use super::leadership::{LeadershipCheck, ResponseKind};
 use crate::config::GroupSettings;
 use crate::controller_client::{ControllerClient, ControllerLocator};
 use crate::identity::NodeIdentity;
-use crate::session::ImageStore;
+use crate::session::{ImageStore, SessionTimings};
 use coordinator::group::{Caller, GroupReply, GroupRequest, VisibleTopics};
 
 const ME: BrokerId = BrokerId(1);
@@ -134,4 +137,61 @@ async fn while_groups_are_loaded_requests_are_refused_in_the_terms_of_each() {
     assert_eq!(told(&groups).await, loading);
     let elsewhere = without_controllers(&[OTHER]);
     assert_eq!(told(&elsewhere).await, codes([ErrorCode::NotCoordinator; 3]));
+}
+
+#[test]
+fn a_coordinator_accepts_only_partitions_of_the_topic_that_their_leader_knows() {
+    let image = image(&[ME]);
+    let knows = |topic: &str, partition, ids: &[u128]| {
+        let partitions = [(topic.parse().expect("a topic's name"), PartitionIndex(partition))];
+        let ids = ids.iter().map(|&id| TopicId(Uuid::from_u128(id)));
+        knows_partitions(&image, &partitions.into_iter().collect(), &ids.collect())
+    };
+    assert!(knows(CONSUMER_OFFSETS, 0, &[7]));
+    assert!(knows(CONSUMER_OFFSETS, 0, &[]), "an older leader sends no ids");
+    assert!(!knows("new", 0, &[]), "a new topic");
+    assert!(!knows(CONSUMER_OFFSETS, 1, &[7]), "a new partition");
+    assert!(!knows(CONSUMER_OFFSETS, 0, &[8]), "a re-created topic");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_coordinator_that_may_have_been_deposed_gives_retriable_errors() {
+    let (images, asked_in) = (ImageStore::new(), image(&[ME]));
+    images.publish(Arc::clone(&asked_in));
+    let me = NodeIdentity::new(ME, DirectoryId::random(), IncarnationId::random(), None);
+    let check = LeadershipCheck {
+        topic: CONSUMER_OFFSETS,
+        controller: ControllerClient::new(ControllerLocator::new(Arc::new(me), Vec::new()), images.clone()),
+        images: images.clone(),
+    };
+    let confirm = async |kind| check.confirm(&asked_in, "group", kind).await;
+    let timings = SessionTimings {
+        heartbeat: Duration::from_secs(1),
+        timeout: Duration::from_secs(60),
+    };
+    let unconfirmed = Err(ErrorCode::CoordinatorNotAvailable);
+
+    images.note_contact(timings);
+    assert_eq!(confirm(ResponseKind::Ordinary).await, Ok(()));
+    assert_eq!(
+        confirm(ResponseKind::FinalError).await,
+        unconfirmed,
+        "no controller confirms it"
+    );
+
+    images.receive(&image(&[OTHER]));
+    let deposed = confirm(ResponseKind::Ordinary).await;
+    assert_eq!(
+        deposed,
+        Err(ErrorCode::NotCoordinator),
+        "before the image is applied"
+    );
+
+    images.receive(&asked_in);
+    tokio::time::advance(timings.timeout).await;
+    assert_eq!(
+        confirm(ResponseKind::Ordinary).await,
+        unconfirmed,
+        "after a pause"
+    );
 }

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::groups::Located;
 use super::internal_topic::{InternalTopic, TopicPlan};
+use super::leadership::{LeadershipCheck, ResponseKind};
 use crate::clock::ClusterClock;
 use crate::config::TransactionSettings;
 use crate::controller_client::ControllerClient;
@@ -51,6 +52,7 @@ pub struct TransactionCoordinator {
     images: ImageStore,
     shards: Shards<TransactionShard>,
     topic: InternalTopic,
+    leadership: LeadershipCheck,
 }
 
 impl TransactionCoordinator {
@@ -71,11 +73,17 @@ impl TransactionCoordinator {
         };
         let shards = runtime::start(on_runtime, stop);
         let plan = state_topic(&parts.settings);
+        let leadership = LeadershipCheck {
+            topic: TRANSACTION_STATE,
+            images: parts.images.clone(),
+            controller: parts.controller.clone(),
+        };
         let topic = InternalTopic::new(parts.images.clone(), parts.controller, plan, parts.started);
         let coordinator = Self {
             images: parts.images,
             shards,
             topic,
+            leadership,
         };
         (coordinator, orders)
     }
@@ -94,7 +102,18 @@ impl TransactionCoordinator {
         request: TransactionRequest,
     ) -> Result<TransactionReply, ErrorCode> {
         let image = self.images.current();
-        self.shards.ask(&image, transactional_id, request).await?
+        let is_report = matches!(request, TransactionRequest::Report(_));
+        let reply = self.shards.ask(&image, transactional_id, request).await?;
+        let kind = match &reply {
+            // The marker writer is on this broker, and partitions fence the markers of a deposed coordinator.
+            _ if is_report => return reply,
+            Err(error) if error.is_retriable() => return reply,
+            Err(_) => ResponseKind::FinalError,
+            Ok(TransactionReply::Missing(missing)) if !missing.is_empty() => ResponseKind::FinalError,
+            Ok(_) => ResponseKind::Ordinary,
+        };
+        self.leadership.confirm(&image, transactional_id, kind).await?;
+        reply
     }
 
     /// Has every shard on this broker answer a question about all ids. An error of one, such as that it is being loaded,

@@ -12,7 +12,7 @@ use protocol::grpc::v1::{
     RelayMarkerResult, RelayWriteMarkersReply, RelayWriteMarkersRequest, TransactionProtocol,
 };
 use protocol::{
-    BrokerId, CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicName,
+    BrokerId, CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicName,
     TopicPartition,
 };
 use replication::EndTransaction;
@@ -52,6 +52,7 @@ impl Peers {
             producer_epoch: asked.producer.epoch.0.into(),
             partitions: partitions_to_wire(&asked.partitions),
             protocol: protocol_to_wire(asked.version).into(),
+            topic_ids: asked.topic_ids.iter().map(|id| id.to_vec().into()).collect(),
         };
         let reply = peer.join_transaction(request).await.map_err(unreached)?;
         let reply = reply.into_inner();
@@ -120,7 +121,13 @@ pub(super) async fn join(
     broker: &BrokerContext,
     request: &RelayJoinTransactionRequest,
 ) -> Result<RelayJoinTransactionReply, Status> {
+    let topic_ids = request.topic_ids.iter().map(|id| {
+        let malformed =
+            || Status::invalid_argument(format!("a topic id has {} bytes instead of 16", id.len()));
+        TopicId::from_slice(id).ok_or_else(malformed)
+    });
     let asked = JoinTransaction {
+        topic_ids: topic_ids.collect::<Result<_, _>>()?,
         transactional_id: TransactionalId::from(&*request.transactional_id),
         producer: producer(request.producer_id, request.producer_epoch)?,
         partitions: partitions(&request.partitions)?,

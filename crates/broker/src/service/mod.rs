@@ -8,6 +8,7 @@ mod acls;
 mod at_leaders;
 mod byte_rates;
 mod caller;
+mod catch_up;
 mod changes;
 mod closest_replica;
 mod cluster;

@@ -15,7 +15,7 @@ use tonic::Status;
 use super::access::Grant;
 use super::{Reach, Service};
 use crate::context::BrokerContext;
-use crate::peers::kafka_error;
+use crate::peers::{code_of, kafka_error};
 
 /// How long leaders are looked for and asked: nothing here takes longer.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -136,7 +136,12 @@ impl Leaders<'_> {
             Err(Status::deadline_exceeded(why))
         };
         match reply.unwrap_or_else(silent) {
-            Ok(reply) if reply.get_ref().answers.len() == queries.len() => reply.into_inner().answers,
+            Ok(reply) if reply.get_ref().answers.len() == queries.len() => {
+                let answers = reply.into_inner().answers.into_iter().zip(&queries);
+                answers
+                    .map(|(answer, query)| retriable_if_unknown(answer, query))
+                    .collect()
+            }
             Ok(_) => all_failed(&queries, "it answered something else"),
             Err(status) => all_failed(&queries, status.message()),
         }
@@ -156,13 +161,16 @@ impl Leaders<'_> {
 
     async fn position(&self, tp: TopicPartition, query: &OffsetQuery) -> Result<Option<i64>, ErrorCode> {
         let replica = self.0.replicas.partition(tp)?;
+        let isolation = if query.read_committed {
+            Isolation::ReadCommitted
+        } else {
+            Isolation::ReadUncommitted
+        };
         let offset = match query.at {
             Some(At::Earliest(_)) => replica.earliest(None).map(|(offset, _)| Some(offset)),
-            Some(At::Latest(_)) | None => replica
-                .latest(None, Isolation::ReadUncommitted)
-                .map(|(offset, _)| Some(offset)),
+            Some(At::Latest(_)) | None => replica.latest(None, isolation).map(|(offset, _)| Some(offset)),
             Some(At::TimestampMs(time)) => replica
-                .offset_for_timestamp(time, None, Isolation::ReadUncommitted)
+                .offset_for_timestamp(time, None, isolation)
                 .await
                 .map(|found| found.map(|found| found.offset)),
         };
@@ -187,6 +195,19 @@ fn leader(
         .leader
         .ok_or((ErrorCode::LeaderNotAvailable, "nobody leads the partition"))?;
     Ok((TopicPartition::new(topic.id, index), leader))
+}
+
+/// This broker knows the partition, so a leader that does not may only lag. If the topic was deleted, this broker's own
+/// image will say so.
+fn retriable_if_unknown(answer: OffsetAnswer, query: &OffsetQuery) -> OffsetAnswer {
+    match answer.error.as_ref().map(code_of) {
+        Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => failed(
+            query,
+            ErrorCode::LeaderNotAvailable,
+            "the leader does not know the partition yet",
+        ),
+        _ => answer,
+    }
 }
 
 /// Whether another attempt may bring another answer.

@@ -185,7 +185,10 @@ impl Service {
             transactional_id,
             version,
         } = transaction;
+        let joining = entering().filter(|entering| entering.asked.is_some());
+        let topic_ids = joining.map(|entering| entering.judged.replica().tp().topic_id);
         let joining = JoinTransaction {
+            topic_ids: topic_ids.collect(),
             transactional_id,
             producer,
             partitions: asked,

@@ -33,6 +33,11 @@ impl Service {
         self.note_use("commit offsets in a transaction", [request.group_id.as_str()]);
         let allowed = self.authorize_transactional_id(Operation::Write, &request.transactional_id);
         let allowed = allowed.and_then(|_| self.authorize_group(Operation::Read, &request.group_id));
+        let named = request.topics.iter().flat_map(|topic| {
+            let partitions = topic.partitions.iter();
+            partitions.map(|partition| (topic.name.as_str(), partition.partition_index))
+        });
+        let allowed = self.catch_up_with(allowed, named.collect()).await;
         let view = self.view();
         let mut response: Vec<TxnOffsetCommitResponseTopic> = Vec::with_capacity(request.topics.len());
         for topic in &mut request.topics {
@@ -96,6 +101,7 @@ impl Service {
                     transactional_id: request.transactional_id.as_str().into(),
                     producer,
                     partitions: Partitions::from_iter([(topic.name.clone(), home)]),
+                    topic_ids: [topic.id].into(),
                     version,
                 };
                 let missing = join(broker, asked).await.map_err(from_coordinator)?;

@@ -1,12 +1,17 @@
 //! Where the broker keeps its current view of the cluster: read without waiting, awaited by offset.
 
+mod contact;
+
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use metadata::ClusterImage;
 use protocol::Offset;
 use tokio::sync::watch;
 use tokio::time::Instant;
+
+use self::contact::Contact;
+use super::SessionTimings;
 
 /// The broker's image of the cluster. A clone is a handle to the same image.
 ///
@@ -16,6 +21,8 @@ use tokio::time::Instant;
 pub struct ImageStore {
     current: Arc<ArcSwap<ClusterImage>>,
     published: Arc<watch::Sender<Arc<ClusterImage>>>,
+    received: Arc<watch::Sender<Arc<ClusterImage>>>,
+    contact: Arc<ArcSwapOption<Contact>>,
 }
 
 /// The image did not reach the offset in time.
@@ -40,7 +47,9 @@ impl ImageStore {
         let image = Arc::new(ClusterImage::default());
         Self {
             current: Arc::new(ArcSwap::new(Arc::clone(&image))),
-            published: Arc::new(watch::Sender::new(image)),
+            published: Arc::new(watch::Sender::new(Arc::clone(&image))),
+            received: Arc::new(watch::Sender::new(image)),
+            contact: Arc::default(),
         }
     }
 
@@ -72,8 +81,53 @@ impl ImageStore {
         }
     }
 
+    /// The newest image from the controller. The replicas may not have applied it yet, so it only shows what is about
+    /// to change.
+    pub(crate) fn received(&self) -> Arc<ClusterImage> {
+        Arc::clone(&self.received.borrow())
+    }
+
+    /// Waits until the [received](Self::received) image contains `offset`; `None` at the deadline.
+    pub(crate) async fn wait_until_received(
+        &self,
+        offset: Offset,
+        deadline: Instant,
+    ) -> Option<Arc<ClusterImage>> {
+        let mut images = self.received.subscribe();
+        let reached = images.wait_for(|image| image.offset >= Some(offset));
+        let image = tokio::time::timeout_at(deadline, reached).await.ok()?.ok()?;
+        Some(Arc::clone(&image))
+    }
+
+    /// Whether a recent heartbeat response rules out that the controller has fenced this broker for its silence.
+    pub(crate) fn is_in_contact(&self) -> bool {
+        let contact = self.contact.load();
+        contact
+            .as_ref()
+            .is_some_and(|contact| contact.covers(Instant::now()))
+    }
+
+    /// Notes a heartbeat response that says that this broker is not fenced.
+    pub fn note_contact(&self, timings: SessionTimings) {
+        let last = self.contact.load().as_deref().copied();
+        let renewed = Contact::renewed(last, Instant::now(), timings);
+        self.contact.store(Some(Arc::new(renewed)));
+    }
+
+    /// Notes an image that waits for the applier.
+    pub(crate) fn receive(&self, image: &Arc<ClusterImage>) {
+        self.received.send_if_modified(|received| {
+            let is_newer = image.offset >= received.offset;
+            if is_newer {
+                *received = Arc::clone(image);
+            }
+            is_newer
+        });
+    }
+
     /// Makes `image` the current one. For the session's applier alone.
     pub fn publish(&self, image: Arc<ClusterImage>) {
+        self.receive(&image);
         self.current.store(Arc::clone(&image));
         self.published.send_replace(image);
     }

@@ -20,6 +20,7 @@ mod consumer;
 mod consumer_requests;
 mod effects;
 mod embedded;
+mod final_errors;
 mod handling;
 mod ids;
 mod offsets;

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use metadata::ClusterImage;
 use parking_lot::RwLock;
-use protocol::{BrokerId, ErrorCode, PartitionIndex};
+use protocol::{BrokerId, ErrorCode, Offset, PartitionIndex};
 use replication::{AppendRefused, EndTransaction};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::placement;
@@ -37,6 +37,8 @@ impl<S: Shard> Clone for ShardHandle<S> {
 pub struct Shards<S: Shard> {
     pub(super) me: BrokerId,
     pub(super) running: Arc<RwLock<HashMap<PartitionIndex, ShardHandle<S>>>>,
+    /// The offset of the last image that the supervisor has passed on to the shards.
+    pub(super) followed: watch::Receiver<Option<Offset>>,
 }
 
 impl<S: Shard> Clone for Shards<S> {
@@ -44,6 +46,7 @@ impl<S: Shard> Clone for Shards<S> {
         Self {
             me: self.me,
             running: Arc::clone(&self.running),
+            followed: self.followed.clone(),
         }
     }
 }
@@ -54,6 +57,7 @@ impl<S: Shard> Shards<S> {
         Self {
             me,
             running: Arc::default(),
+            followed: watch::channel(None).1,
         }
     }
 
@@ -73,6 +77,7 @@ impl<S: Shard> Shards<S> {
         key: &str,
         request: S::Request,
     ) -> Result<S::Reply, ErrorCode> {
+        self.follow(image).await;
         let shard = self.shard_of(image, key)?;
         ask(&shard, request).await
     }
@@ -110,6 +115,7 @@ impl<S: Shard> Shards<S> {
     where
         S::Request: Clone,
     {
+        self.follow(image).await;
         let (shards, all_begun) = {
             let running = self.running.read();
             let mut led = placement::led_by(image, S::TOPIC, self.me);
@@ -143,6 +149,16 @@ impl<S: Shard> Shards<S> {
             .map(|shard| look_at(shard, look.clone()));
         let seen = futures::future::join_all(looked).await;
         seen.into_iter().flatten().collect()
+    }
+
+    /// Waits until the shards know what `image` changed. Otherwise a request could reach the shard of an earlier leader
+    /// epoch, or commit an offset of a new topic just before those of a deleted topic of that name are removed.
+    async fn follow(&self, image: &ClusterImage) {
+        if *self.followed.borrow() < image.offset {
+            let mut followed = self.followed.clone();
+            // An error means that the supervisor has ended, and no shard is left.
+            let _ = followed.wait_for(|followed| *followed >= image.offset).await;
+        }
     }
 
     fn shard_of(&self, image: &ClusterImage, key: &str) -> Result<ShardHandle<S>, ErrorCode> {

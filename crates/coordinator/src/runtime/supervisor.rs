@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use metadata::ClusterImage;
 use metadata::delta::ImageDelta;
-use protocol::{LeaderEpoch, PartitionIndex, TopicPartition};
+use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use replication::{Partition, ReplicaManager};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -55,8 +55,13 @@ where
     S: Shard,
     C: Surroundings<Context = S::Context>,
 {
-    let shards = Shards::none(parts.replicas.broker_id());
+    let followed = watch::Sender::new(None);
+    let shards = Shards {
+        followed: followed.subscribe(),
+        ..Shards::none(parts.replicas.broker_id())
+    };
     let supervisor = Supervisor {
+        followed,
         shards: shards.clone(),
         parts,
         running: HashMap::new(),
@@ -77,6 +82,7 @@ struct Running<S: Shard> {
 
 struct Supervisor<S: Shard, C> {
     shards: Shards<S>,
+    followed: watch::Sender<Option<Offset>>,
     parts: Parts<S, C>,
     running: HashMap<PartitionIndex, Running<S>>,
 }
@@ -103,6 +109,7 @@ where
             } else {
                 LOOK_AT_NEW_LEADERS
             };
+            self.followed.send_replace(image.offset);
             tokio::select! {
                 () = stop.cancelled() => break,
                 changed = images.changed() => if changed.is_err() { break },

@@ -14,3 +14,4 @@ mod refusals;
 mod streams;
 #[path = "../support/mod.rs"]
 mod support;
+mod transactions;

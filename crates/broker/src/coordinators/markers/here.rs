@@ -21,8 +21,9 @@ async fn end_here(
     deadline: Instant,
 ) -> Result<(), ErrorCode> {
     let image = broker.images.current();
-    let topic = image.topics.get(&tp.topic_id);
-    if topic.is_some_and(|topic| topic.name.as_str() == CONSUMER_OFFSETS) {
+    // Replicas exist before their image is published, and without the name the marker could bypass the group coordinator.
+    let topic = image.topics.get(&tp.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+    if topic.name.as_str() == CONSUMER_OFFSETS {
         // The group coordinator moves the offsets that were committed in the transaction, before anybody hears of it.
         return broker.groups.end_transaction(tp.partition, end, deadline).await;
     }

@@ -3,6 +3,9 @@
 //!
 //! Each transactional id has one order at a time. A later one waits until no marker of the one before it is on its way,
 //! for under the first protocol a marker that comes late would end the producer's next transaction.
+//!
+//! A partition that the broker's image lacks may be deleted, or newer than the image. Its marker is dropped only after a
+//! [`MetadataCheck`] that began after the order arrived, and so after the partition joined the transaction.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +14,7 @@ use std::time::Duration;
 use coordinator::transaction::{
     MarkerOrder, MarkerReport, MarkersAre, Partitions, Producer, TransactionalId,
 };
+use metadata::ClusterImage;
 use protocol::batch::{EndMarker, TransactionVersion};
 use protocol::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use tokio::time::Instant;
@@ -27,16 +31,36 @@ const REPORT_PAUSE: Duration = Duration::from_millis(20);
 /// A partition as transactions know it.
 pub(super) type Place = (TopicName, PartitionIndex);
 
-/// Where a partition is led, as the cluster's latest image has it.
+/// Where a partition is led, according to this broker's image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Whereabouts {
-    /// The cluster has no such partition, or not any more.
-    Gone,
+    /// The image lacks the partition: it was deleted, or the image lags.
+    Unknown,
     /// Nobody leads it at the moment.
     Leaderless,
     /// This broker leads it.
     LedBy(BrokerId, TopicPartition),
 }
+
+impl Whereabouts {
+    /// Looks a partition up by its topic's name.
+    pub(super) fn of(image: &ClusterImage, (topic, partition): &Place) -> Self {
+        let found = image.topic(topic.as_str()).and_then(|topic| {
+            let registration = topic.partitions.get(partition)?;
+            Some((TopicPartition::new(topic.id, *partition), registration))
+        });
+        match found {
+            None => Self::Unknown,
+            Some((tp, registration)) => registration
+                .leader
+                .map_or(Self::Leaderless, |leader| Self::LedBy(leader, tp)),
+        }
+    }
+}
+
+/// A request to bring the image up to the controller's committed offset. Checks are numbered in the order they begin.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct MetadataCheck(u64);
 
 /// One marker on its way.
 #[derive(Clone, Debug)]
@@ -57,6 +81,8 @@ pub(super) struct Todo {
     pub(super) calls: BTreeMap<BrokerId, Vec<Sending>>,
     /// Reports for the coordinator, each to be [confirmed](PendingMarkers::reported).
     pub(super) reports: Vec<MarkerReport>,
+    /// A check to begin now, and to retry until it can be [completed](PendingMarkers::metadata_checked).
+    pub(super) check: Option<MetadataCheck>,
 }
 
 /// How far one partition's marker is.
@@ -105,6 +131,10 @@ struct Pending {
     reporting: Reporting,
     /// The order that takes this one's place.
     next: Option<MarkerOrder>,
+    /// The first check that begins after the latest order arrived.
+    decisive_check: MetadataCheck,
+    /// Whether a marker waits for that check.
+    needs_check: bool,
 }
 
 /// The markers of all transactions that this broker is ending.
@@ -115,6 +145,9 @@ pub(super) struct PendingMarkers {
     touched: BTreeSet<TransactionalId>,
     /// When others have.
     timers: BTreeSet<(Instant, TransactionalId)>,
+    /// The last check that began, and the last that completed. One runs at a time.
+    check_begun: MetadataCheck,
+    check_completed: MetadataCheck,
 }
 
 impl PendingMarkers {
@@ -125,11 +158,16 @@ impl PendingMarkers {
             "nothing would ever be reported: {order:?}"
         );
         let id = order.transactional_id.clone();
+        let decisive_check = MetadataCheck(self.check_begun.0 + 1);
         match self.pending.entry(id.clone()) {
             Entry::Vacant(entry) => {
-                entry.insert(Pending::new(order, now));
+                entry.insert(Pending::new(order, decisive_check, now));
             }
-            Entry::Occupied(mut entry) => entry.get_mut().next = Some(order),
+            Entry::Occupied(mut entry) => {
+                let pending = entry.get_mut();
+                pending.next = Some(order);
+                pending.decisive_check = decisive_check;
+            }
         }
         self.touched.insert(id);
     }
@@ -162,6 +200,12 @@ impl PendingMarkers {
         self.touched.extend(self.pending.keys().cloned());
     }
 
+    /// Notes that every image from now on contains what was committed when `check` began.
+    pub(super) fn metadata_checked(&mut self, check: MetadataCheck) {
+        self.check_completed = check;
+        self.cluster_changed();
+    }
+
     /// When [`due`](Self::due) has something to do by itself.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         self.timers.first().map(|(due, _)| *due)
@@ -185,7 +229,12 @@ impl PendingMarkers {
             let Some(pending) = self.pending.get_mut(&id) else {
                 continue;
             };
-            match pending.advance(now, &find, &mut todo) {
+            let next = pending.advance(now, &find, self.check_completed, &mut todo);
+            if std::mem::take(&mut pending.needs_check) && self.check_begun == self.check_completed {
+                self.check_begun.0 += 1;
+                todo.check = Some(self.check_begun);
+            }
+            match next {
                 Next::Done => {
                     self.pending.remove(&id);
                 }
@@ -209,7 +258,7 @@ enum Next {
 }
 
 impl Pending {
-    fn new(order: MarkerOrder, now: Instant) -> Self {
+    fn new(order: MarkerOrder, decisive_check: MetadataCheck, now: Instant) -> Self {
         let waits = Marker::Waits {
             until: now,
             tried: None,
@@ -225,6 +274,8 @@ impl Pending {
             settled: Partitions::default(),
             reporting: Reporting::From(now),
             next: None,
+            decisive_check,
+            needs_check: false,
             order,
         }
     }
@@ -283,11 +334,17 @@ impl Pending {
     }
 
     /// Does what can be done now.
-    fn advance(&mut self, now: Instant, find: impl Fn(&Place) -> Whereabouts, todo: &mut Todo) -> Next {
+    fn advance(
+        &mut self,
+        now: Instant,
+        find: impl Fn(&Place) -> Whereabouts,
+        checked: MetadataCheck,
+        todo: &mut Todo,
+    ) -> Next {
         if self.on_their_way == 0
             && let Some(next) = self.next.take()
         {
-            *self = Self::new(next, now);
+            *self = Self::new(next, self.decisive_check, now);
         }
         if self.next.is_some() {
             return Next::Event;
@@ -297,7 +354,7 @@ impl Pending {
             Standing::Refused if self.on_their_way == 0 => self.report(now, MarkersAre::Refused, todo),
             Standing::Over | Standing::Refused => Next::Event,
             Standing::Writing => {
-                let again = self.send(now, find, todo);
+                let again = self.send(now, find, checked, todo);
                 let reported = self.report_settled(now, todo);
                 match (again, reported) {
                     (Some(again), Next::At(report)) => Next::At(again.min(report)),
@@ -313,6 +370,7 @@ impl Pending {
         &mut self,
         now: Instant,
         find: impl Fn(&Place) -> Whereabouts,
+        checked: MetadataCheck,
         todo: &mut Todo,
     ) -> Option<Instant> {
         let mut again: Option<Instant> = None;
@@ -327,7 +385,8 @@ impl Pending {
                 continue;
             };
             match find(place) {
-                Whereabouts::Gone => gone.push(place.clone()),
+                Whereabouts::Unknown if checked >= self.decisive_check => gone.push(place.clone()),
+                Whereabouts::Unknown => self.needs_check = true,
                 // It is looked at again when the cluster has changed.
                 Whereabouts::Leaderless => {}
                 Whereabouts::LedBy(leader, tp) if until <= now || tried != Some(leader) => {

@@ -16,7 +16,7 @@ use protocol::{BrokerId, CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerId
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::pending::{PendingMarkers, Place, Sending, Whereabouts};
+use super::pending::{MetadataCheck, PendingMarkers, Place, Sending, Whereabouts};
 
 const PLACES: i32 = 4;
 
@@ -41,6 +41,8 @@ enum Step {
         to: Whereabouts,
     },
     Passes(Duration),
+    /// The metadata check that is running completes.
+    Checked,
     /// The coordinator loses its partition and is given it again.
     Reloads,
 }
@@ -54,7 +56,7 @@ fn step() -> impl Strategy<Value = Step> {
         )
     };
     let to = prop_oneof![
-        1 => Just(Whereabouts::Gone),
+        1 => Just(Whereabouts::Unknown),
         2 => Just(Whereabouts::Leaderless),
         4 => (1..4).prop_map(leader),
     ];
@@ -69,6 +71,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (0..PLACES as u8, to).prop_map(|(place, to)| Step::Moves { place, to }),
         4 => (0..2_000_u64).prop_map(|ms| Step::Passes(Duration::from_millis(ms))),
         1 => Just(Step::Reloads),
+        2 => Just(Step::Checked),
     ]
 }
 
@@ -83,6 +86,7 @@ struct World {
     /// On their way.
     sent: Vec<Sending>,
     reports: Vec<MarkerReport>,
+    check: Option<MetadataCheck>,
     start: Instant,
     now: Instant,
     producers: BTreeMap<u8, Producer>,
@@ -119,6 +123,7 @@ impl World {
             places: (0..PLACES).map(|index| (place(index), led)).collect(),
             sent: Vec::new(),
             reports: Vec::new(),
+            check: None,
             start,
             now: start,
             producers: BTreeMap::new(),
@@ -247,6 +252,11 @@ impl World {
             }
             Step::Passes(time) => self.now += time,
             Step::Reloads => self.reload(),
+            Step::Checked => {
+                if let Some(check) = self.check.take() {
+                    self.pending.metadata_checked(check);
+                }
+            }
         }
         self.go_on();
     }
@@ -270,6 +280,11 @@ impl World {
             }
         }
         self.reports.extend(todo.reports);
+        assert!(
+            self.check.is_none() || todo.check.is_none(),
+            "one check at a time"
+        );
+        self.check = self.check.or(todo.check);
         for client in 0..3 {
             let id = client_id(client);
             let on_their_way = self
@@ -317,6 +332,55 @@ impl World {
         }
         assert_eq!(self.pending.len(), 0, "what is done is forgotten");
     }
+}
+
+/// A world in which partition 0 is missing from the image, and a transaction of client 0 has committed in it.
+fn committed_in_unknown_partition() -> World {
+    let mut world = World::new(TransactionVersion::V2);
+    world.take(Step::Moves {
+        place: 0,
+        to: Whereabouts::Unknown,
+    });
+    world.take(commit_in_partition_0(0));
+    world
+}
+
+fn commit_in_partition_0(client: u8) -> Step {
+    Step::Transaction {
+        client,
+        partitions: 1,
+        end: TransactionEnd::Commit,
+    }
+}
+
+#[test]
+fn a_marker_waits_for_a_partition_that_a_lagging_image_lacks() {
+    let mut world = committed_in_unknown_partition();
+    world.take(Step::Passes(Duration::from_secs(600)));
+    assert!(world.reports.is_empty() && world.is_being_ended(&client_id(0)));
+    let to = world.places[&place(1)];
+    world.take(Step::Moves { place: 0, to });
+    assert_eq!(world.sent.len(), 1);
+}
+
+#[test]
+fn a_marker_is_dropped_only_after_a_check_that_began_after_its_order() {
+    let mut world = committed_in_unknown_partition();
+    world.take(commit_in_partition_0(1));
+    for (step, being_ended) in [
+        (Step::Checked, [true, true]),
+        (Step::Reported(0), [false, true]),
+        (Step::Reported(0), [false, true]),
+        (Step::Checked, [false, true]),
+        (Step::Reported(0), [false, false]),
+    ] {
+        world.take(step);
+        assert_eq!(
+            [0, 1].map(|client| world.is_being_ended(&client_id(client))),
+            being_ended
+        );
+    }
+    assert!(world.sent.is_empty() && world.check.is_none());
 }
 
 proptest! {

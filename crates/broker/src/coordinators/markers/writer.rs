@@ -7,21 +7,22 @@ use coordinator::transaction::{MarkerReport, TransactionRequest};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use metadata::ClusterImage;
-use protocol::{BrokerId, ErrorCode, TopicPartition};
+use protocol::{BrokerId, ErrorCode};
 use replication::EndTransaction;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::end_all_here;
-use super::pending::{PendingMarkers, Place, Sending, Whereabouts};
+use super::pending::{MetadataCheck, PendingMarkers, Sending, Whereabouts};
 use crate::context::BrokerContext;
 use crate::coordinators::transactions::MarkerOrders;
 
 /// For how long a leader may wait for its followers, before the marker is written again. A leader that resigns says so
 /// at once.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// Before a failed metadata check is retried.
+const CHECK_BACKOFF: Duration = Duration::from_millis(200);
 /// Orders and answers that are taken in at a time.
 const AT_ONCE: usize = 4096;
 
@@ -33,6 +34,7 @@ const MOST_IN_A_CALL: usize = 10_000;
 enum Event {
     Answered(Sending, Result<(), ErrorCode>),
     Reported(MarkerReport, Result<(), ErrorCode>),
+    MetadataChecked(MetadataCheck),
 }
 
 /// The way back of what is sent.
@@ -69,14 +71,19 @@ pub(crate) async fn write_markers(
             match event {
                 Event::Answered(sent, answer) => pending.answered(&sent, answer, now),
                 Event::Reported(report, answer) => pending.reported(&report, answer, now),
+                Event::MetadataChecked(check) => pending.metadata_checked(check),
             }
         }
+        // After the events: the image must be at least as new as the one that completed a check.
         let latest = Arc::clone(&images.borrow_and_update());
         if !Arc::ptr_eq(&image, &latest) {
             pending.cluster_changed();
             image = latest;
         }
-        let todo = pending.due(now, |place| find(&image, place));
+        let todo = pending.due(now, |place| Whereabouts::of(&image, place));
+        if let Some(check) = todo.check {
+            work.push(Box::pin(check_metadata(Arc::clone(&broker), check, told.clone())));
+        }
         for (leader, mut markers) in todo.calls {
             while !markers.is_empty() {
                 let rest = markers.split_off(markers.len().min(MOST_IN_A_CALL));
@@ -91,17 +98,13 @@ pub(crate) async fn write_markers(
     }
 }
 
-fn find(image: &ClusterImage, (topic, partition): &Place) -> Whereabouts {
-    let found = image.topic(topic.as_str()).and_then(|topic| {
-        let registration = topic.partitions.get(partition)?;
-        Some((TopicPartition::new(topic.id, *partition), registration))
-    });
-    match found {
-        None => Whereabouts::Gone,
-        Some((tp, registration)) => registration
-            .leader
-            .map_or(Whereabouts::Leaderless, |leader| Whereabouts::LedBy(leader, tp)),
+/// Waits until the broker's image is known to be current, however long the controller is unavailable.
+async fn check_metadata(broker: Arc<BrokerContext>, check: MetadataCheck, told: Events) {
+    while let Err(error) = broker.controller.current_image().await {
+        tracing::debug!(%error, "markers for unknown partitions wait");
+        sleep(CHECK_BACKOFF).await;
     }
+    drop(told.send(Event::MetadataChecked(check)));
 }
 
 /// Has a broker write markers, in one call; each is answered once.

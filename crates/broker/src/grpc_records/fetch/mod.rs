@@ -5,7 +5,7 @@ mod ahead;
 mod decode;
 mod reader;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use metadata::Topic;
@@ -15,6 +15,7 @@ use protocol::grpc::v1::{
     fetch_partition, fetch_request,
 };
 use protocol::{ErrorCode, Offset, PartitionIndex};
+use replication::Isolation;
 use security::acl::Operation;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -56,7 +57,8 @@ impl RecordsService {
         let topic = topic_to_read(&view, &request.topic)?;
         let starts = starts(&request, &topic)?;
         let deadline = deadline::of_attempt(None, of_client);
-        let offsets = resolve(&service, &request.topic, starts, deadline).await?;
+        let isolation = isolation(request.isolation)?;
+        let offsets = resolve(&service, &request.topic, starts, isolation, deadline).await?;
         let max_bytes = request.max_bytes.unwrap_or(DEFAULT_BYTES).clamp(1, MOST_BYTES);
         let reading = Reading {
             topic: topic.id,
@@ -64,7 +66,7 @@ impl RecordsService {
             name: topic.name.clone(),
             new_partitions: request.partitions.is_empty() && !request.stop_at_end,
             stop_at_end: request.stop_at_end,
-            isolation: isolation(request.isolation)?,
+            isolation,
             max_bytes: max_bytes as usize,
             cut_to: request.cut_to_bytes.map(|bytes| bytes as usize),
             ahead: self.ahead.clone(),
@@ -92,12 +94,14 @@ async fn resolve(
     service: &Service,
     topic: &str,
     starts: Vec<(PartitionIndex, Start)>,
+    isolation: Isolation,
     deadline: Instant,
 ) -> Result<Vec<(PartitionIndex, Offset)>, Status> {
     let query = |partition: PartitionIndex, at| OffsetQuery {
         topic: topic.to_owned(),
         partition: partition.get(),
         at: Some(at),
+        read_committed: isolation == Isolation::ReadCommitted,
     };
     let (mut known, mut asked, mut queries) = (Vec::with_capacity(starts.len()), Vec::new(), Vec::new());
     for (partition, start) in starts {
@@ -109,20 +113,18 @@ async fn resolve(
             }
         }
     }
+    // Where no record is as late as a timestamp, the stream begins at the end. The end is looked up first: afterwards it
+    // could lie past records that have become visible since the search.
+    let by_time = queries
+        .iter()
+        .filter(|query| matches!(query.at, Some(At::TimestampMs(_))));
+    let latest = by_time.map(|by_time| query(PartitionIndex(by_time.partition), At::Latest(LatestOffset {})));
+    let ends = find(service, latest.collect(), deadline).await?;
+    let ends: BTreeMap<i32, Option<i64>> = ends.iter().map(|end| (end.partition, end.offset)).collect();
     let answers = find(service, queries, deadline).await?;
-    let mut at_end = Vec::new();
     for (partition, answer) in asked.into_iter().zip(answers) {
-        match answer.offset {
-            Some(offset) => known.push((partition, Offset(offset))),
-            // No record is that late: what is written from now on is.
-            None => at_end.push(partition),
-        }
-    }
-    let latest = |partition: &PartitionIndex| query(*partition, At::Latest(LatestOffset {}));
-    let ends = find(service, at_end.iter().map(latest).collect(), deadline).await?;
-    for (partition, end) in at_end.into_iter().zip(ends) {
-        let offset = end.offset.unwrap_or_default();
-        known.push((partition, Offset(offset)));
+        let offset = answer.offset.or_else(|| *ends.get(&partition.get())?);
+        known.push((partition, Offset(offset.unwrap_or_default())));
     }
     Ok(known)
 }

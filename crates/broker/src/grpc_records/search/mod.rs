@@ -289,6 +289,7 @@ impl Search {
             topic: topic.name.to_string(),
             partition: tp.partition.get(),
             at: Some(At::Earliest(EarliestOffset {})),
+            read_committed: false,
         };
         let deadline = Instant::now() + deadline::DEFAULT;
         let answers = fetch::find(&self.service, vec![query], deadline).await?;
@@ -339,11 +340,13 @@ async fn find_ranges(
         .chain(times.map(|time| time.map(At::TimestampMs)))
         .flatten()
         .collect();
+    let read_committed = isolation(request.isolation)? == Isolation::ReadCommitted;
     let queries = asked.iter().flat_map(|(partition, ..)| {
         ats.iter().map(|&at| OffsetQuery {
             topic: request.topic.clone(),
             partition: partition.get(),
             at: Some(at),
+            read_committed,
         })
     });
     let answers = fetch::find(service, queries.collect(), deadline).await?;

@@ -44,6 +44,11 @@ impl EveryTransaction<'_> {
                     asked_of.len()
                 ));
             }
+            // A lagging image may lack the broker that coordinates by now.
+            if let Err(error) = self.0.controller.current_image().await {
+                all.unavailable
+                    .push(format!("broker {}: {error}", self.0.config.node_id));
+            }
             if coordinators(&self.0.images.current()) != asked_of {
                 let moved = "coordinators have changed while they were asked";
                 all.unavailable.push(moved.to_owned());
@@ -83,6 +88,8 @@ impl EveryTransaction<'_> {
 
     async fn list_transactions_here(self, filter: ListFilter) -> ListTransactionsResponse {
         let me = self.0.config.node_id;
+        // A transaction that nobody lists counts as hanging, so this broker must know every shard that it was given.
+        let lag = self.0.controller.current_image().await.err();
         match self.0.transactions.list(filter).await {
             Ok(listed) => ListTransactionsResponse {
                 transactions: listed
@@ -94,7 +101,7 @@ impl EveryTransaction<'_> {
                         state: listed.status.name().to_owned(),
                     })
                     .collect(),
-                unavailable: Vec::new(),
+                unavailable: lag.iter().map(|error| format!("broker {me}: {error}")).collect(),
             },
             Err(error) => ListTransactionsResponse {
                 unavailable: vec![format!("broker {me}: {error}")],

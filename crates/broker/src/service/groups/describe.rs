@@ -181,6 +181,7 @@ impl Service {
                 topic: offset.topic.clone(),
                 partition: offset.partition,
                 at: Some(At::Latest(LatestOffset {})),
+                read_committed: false,
             })
             .collect();
         let ends = self.find_offsets(queries, Reach::Cluster).await;

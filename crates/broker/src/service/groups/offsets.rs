@@ -37,6 +37,11 @@ impl Service {
     ) -> OffsetCommitResponse {
         self.note_use("commit offsets", [request.group_id.as_str()]);
         let of_group = self.authorize_group(Operation::Read, &request.group_id);
+        let named = request.topics.iter().flat_map(|topic| {
+            let partitions = topic.partitions.iter();
+            partitions.map(|partition| (topic.name.as_str(), partition.partition_index))
+        });
+        let of_group = self.catch_up_with(of_group, named.collect()).await;
         let view = self.view();
         let mut response: Vec<OffsetCommitResponseTopic> = Vec::with_capacity(request.topics.len());
         for topic in &mut request.topics {
@@ -82,6 +87,14 @@ impl Service {
         mut request: OffsetDeleteRequest,
     ) -> OffsetDeleteResponse {
         self.note_change("delete offsets", [request.group_id.as_str()]);
+        let of_group = self.authorize_group(Operation::Delete, &request.group_id);
+        let named = request.topics.iter().flat_map(|topic| {
+            let partitions = topic.partitions.iter();
+            partitions.map(|partition| (topic.name.as_str(), partition.partition_index))
+        });
+        if let Err(error) = self.catch_up_with(of_group, named.collect()).await {
+            return OffsetDeleteResponse::default().with_error_code(error.code());
+        }
         let view = self.view();
         let mut refused: BTreeMap<WireTopicName, Vec<OffsetDeleteResponsePartition>> = BTreeMap::new();
         for topic in &mut request.topics {

@@ -234,6 +234,14 @@ impl Service {
     /// Commits as the coordinator.
     pub(crate) async fn commit_here(&self, request: &CommitRequest) -> Result<CommitResponse, KafkaError> {
         check_commit(request)?;
+        let named = request.offsets.iter();
+        let named = named.map(|offset| (offset.topic.as_str(), offset.partition));
+        if let Err(error) = self.catch_up_with(Ok(Grant::FREE), named.collect()).await {
+            return Err(kafka_error(
+                error,
+                "the coordinator's metadata lags; retry in a moment",
+            ));
+        }
         let image = self.image();
         // The same code for an offset would say that the group was lost over it.
         if coordinator_of(&image, &request.group_id) != Some(self.broker_id()) {

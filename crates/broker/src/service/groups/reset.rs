@@ -23,7 +23,7 @@ use super::administration::{Effect, GroupAnswer as _, GroupCall, lost_its_group,
 use super::describe::CommittedOffsets;
 use super::group_error;
 use crate::peers::kafka_error;
-use crate::service::{Reach, Service};
+use crate::service::{Grant, Reach, Service};
 
 /// Sets what a group has committed, or says what it would set.
 pub(super) struct Reset(pub(super) ResetGroupOffsetsRequest);
@@ -86,8 +86,13 @@ impl Service {
             Ok(committed) => committed,
             Err(code) => return failed(group_error(code, group).unwrap_or_default()),
         };
+        // A lagging image would leave out partitions that were just added.
+        if !request.topics.is_empty() && self.broker(Grant::FREE).controller.current_image().await.is_err() {
+            let code = ErrorCode::CoordinatorLoadInProgress.code();
+            return failed(group_error(code, group).unwrap_or_default());
+        }
         let partitions = self.selected(request, &committed);
-        let bounds = self.bounds(&partitions, to).await;
+        let bounds = self.bounds(&partitions, to, request.read_committed).await;
         let mut offsets: Vec<ResetOffset> = partitions
             .into_iter()
             .zip(bounds)
@@ -150,7 +155,7 @@ impl Service {
         selected.into_iter().collect()
     }
 
-    async fn bounds(&self, partitions: &[(String, i32)], to: To) -> Vec<Bounds> {
+    async fn bounds(&self, partitions: &[(String, i32)], to: To, read_committed: bool) -> Vec<Bounds> {
         let time = match to {
             To::TimestampMs(time) => Some(time),
             To::DurationMs(duration) => Some(now_ms().saturating_sub(duration)),
@@ -163,6 +168,7 @@ impl Service {
                     topic: topic.clone(),
                     partition: *partition,
                     at: Some(at),
+                    read_committed,
                 })
                 .collect()
         };

@@ -19,6 +19,9 @@ pub(super) struct ResetOffsets {
     topics: Vec<String>,
     #[command(flatten)]
     to: Where,
+    /// Stop at the last stable offset, so that `read_committed` consumers skip no part of an open transaction.
+    #[arg(long)]
+    read_committed: bool,
     /// Do it.
     #[arg(long, conflicts_with = "dry_run")]
     execute: bool,
@@ -75,6 +78,7 @@ impl ResetOffsets {
                 .collect::<anyhow::Result<_>>()?,
             to,
             execute: self.execute,
+            read_committed: self.read_committed,
         })
     }
 }

@@ -1,0 +1,94 @@
+//! Linearizable reads of the metadata: an image that contains everything committed before the call.
+//!
+//! A broker needs one before it acts on what its image lacks, because the image may lag by any amount. The active
+//! controller decides an empty request, which it does only under its Raft lease, and returns the committed offset.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::ClusterImage;
+use protocol::Offset;
+use protocol::grpc::v1::AlterConfigsRequest;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout_at};
+
+use super::{ControllerClient, Repeat, Visibility};
+
+/// For the controller's response and this broker's catching up together.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// After a failure, calls fail at once for this long: a request about many groups must not wait once for each.
+const BACKOFF: Duration = Duration::from_millis(100);
+
+/// The broker could not confirm in time that its metadata is current.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("this broker cannot confirm that its metadata is current; retry in a moment")]
+pub(crate) struct MetadataUnconfirmed;
+
+/// Lets concurrent callers share one request to the controller.
+#[derive(Debug, Default)]
+pub(super) struct Barrier {
+    /// When the last successful request was sent, and the offset that it returned.
+    last: Mutex<Option<(Instant, Offset)>>,
+    failed_at: parking_lot::Mutex<Option<Instant>>,
+}
+
+impl ControllerClient {
+    /// An image with everything that was committed before this call, applied by this broker.
+    pub(crate) async fn current_image(&self) -> Result<Arc<ClusterImage>, MetadataUnconfirmed> {
+        let deadline = Instant::now() + TIMEOUT;
+        let offset = self.committed_offset(deadline).await?;
+        let applied = self.images.wait_for_offset(offset, deadline).await;
+        applied.map_err(|_| MetadataUnconfirmed)
+    }
+
+    /// As [`Self::current_image`], without waiting for the replicas to apply the image.
+    pub(crate) async fn current_received_image(&self) -> Result<Arc<ClusterImage>, MetadataUnconfirmed> {
+        let deadline = Instant::now() + TIMEOUT;
+        let offset = self.committed_offset(deadline).await?;
+        let received = self.images.wait_until_received(offset, deadline).await;
+        received.ok_or_else(|| self.barrier.fail())
+    }
+
+    async fn committed_offset(&self, deadline: Instant) -> Result<Offset, MetadataUnconfirmed> {
+        let called = Instant::now();
+        if self
+            .barrier
+            .failed_at
+            .lock()
+            .is_some_and(|at| called < at + BACKOFF)
+        {
+            return Err(MetadataUnconfirmed);
+        }
+        let last = timeout_at(deadline, self.barrier.last.lock()).await;
+        let mut last = last.map_err(|_| MetadataUnconfirmed)?;
+        if let Some((sent, offset)) = *last
+            && sent > called
+        {
+            return Ok(offset);
+        }
+        let sent = Instant::now();
+        // Controllers of every release decide this request, and it changes nothing.
+        let request = AlterConfigsRequest {
+            validate_only: true,
+            ..AlterConfigsRequest::default()
+        };
+        let reply = self.call(
+            request,
+            deadline,
+            Repeat::Harmless,
+            Visibility::Answer,
+            async |mut rpc, request| rpc.alter_configs(request).await.map(tonic::Response::into_inner),
+        );
+        let header = reply.await.ok().and_then(|reply| reply.header);
+        let offset = Offset(header.ok_or_else(|| self.barrier.fail())?.committed_offset);
+        *last = Some((sent, offset));
+        Ok(offset)
+    }
+}
+
+impl Barrier {
+    fn fail(&self) -> MetadataUnconfirmed {
+        *self.failed_at.lock() = Some(Instant::now());
+        MetadataUnconfirmed
+    }
+}

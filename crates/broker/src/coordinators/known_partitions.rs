@@ -1,0 +1,24 @@
+//! Whether a transaction coordinator may accept partitions into a transaction.
+//!
+//! The transaction log stores topic names, and markers go to the topic that has the name in the coordinator's image. So
+//! the coordinator must know the same topic as the partition's leader, not an older one of that name. Its successors
+//! then know it too: their images contain their own election, which is newer than the image that was checked.
+
+use std::collections::BTreeSet;
+
+use coordinator::transaction::Partitions;
+use metadata::ClusterImage;
+use protocol::TopicId;
+
+/// Whether `image` has all of `partitions`, and the topics that their leader knows as `topic_ids`.
+pub(super) fn knows_partitions(
+    image: &ClusterImage,
+    partitions: &Partitions,
+    topic_ids: &BTreeSet<TopicId>,
+) -> bool {
+    topic_ids.iter().all(|id| image.topics.contains_key(id))
+        && partitions.topics().all(|(name, indexes)| {
+            let topic = image.topic(name.as_str());
+            topic.is_some_and(|topic| indexes.iter().all(|index| topic.partitions.contains_key(index)))
+        })
+}

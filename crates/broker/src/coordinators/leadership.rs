@@ -1,0 +1,59 @@
+//! Keeps a coordinator that may have been deposed from responding from its stale state.
+//!
+//! A response that wrote nothing proves nothing about leadership, so it is checked before it leaves the broker. An error
+//! that clients do not retry is checked against the controller's committed metadata. Other responses are checked
+//! against the newest received image, and against the controller only if heartbeat responses are overdue.
+
+use coordinator::runtime::placement;
+use metadata::ClusterImage;
+use protocol::{BrokerId, ErrorCode, LeaderEpoch};
+
+use crate::controller_client::ControllerClient;
+use crate::session::ImageStore;
+
+/// What a stale response would cost its client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ResponseKind {
+    /// The client gives up, aborts or leaves its group.
+    FinalError,
+    /// The client goes on.
+    Ordinary,
+}
+
+/// Checks the leadership of one internal topic's partitions.
+#[derive(Clone, Debug)]
+pub(super) struct LeadershipCheck {
+    pub(super) topic: &'static str,
+    pub(super) images: ImageStore,
+    pub(super) controller: ControllerClient,
+}
+
+impl LeadershipCheck {
+    /// Confirms that the coordinator of `key` is still the one in `asked_in`, the image by which the request was routed.
+    /// Every error is retriable.
+    pub(super) async fn confirm(
+        &self,
+        asked_in: &ClusterImage,
+        key: &str,
+        response: ResponseKind,
+    ) -> Result<(), ErrorCode> {
+        let newest = if response == ResponseKind::Ordinary && self.images.is_in_contact() {
+            self.images.received()
+        } else {
+            let current = self.controller.current_received_image().await;
+            current.map_err(|_| ErrorCode::CoordinatorNotAvailable)?
+        };
+        match (self.leadership(asked_in, key), self.leadership(&newest, key)) {
+            (Some(then), Some(now)) if then == now => Ok(()),
+            // Another broker may have led in between.
+            (Some((then, _)), Some((now, _))) if then == now => Err(ErrorCode::CoordinatorLoadInProgress),
+            _ => Err(ErrorCode::NotCoordinator),
+        }
+    }
+
+    fn leadership(&self, image: &ClusterImage, key: &str) -> Option<(BrokerId, LeaderEpoch)> {
+        let home = placement::home_of(image, self.topic, key)?;
+        let partition = image.topic(self.topic)?.partitions.get(&home)?;
+        Some((partition.leader?, partition.leader_epoch))
+    }
+}

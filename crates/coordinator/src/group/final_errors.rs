@@ -1,0 +1,77 @@
+//! Which responses make a client give up or leave its group. Only a coordinator that is known to be current may send one.
+
+use protocol::ErrorCode;
+
+use super::{GroupReply, replies};
+
+impl GroupReply {
+    /// Whether the response, or any part of it, has an error that clients do not retry, or says that the group is gone.
+    pub fn has_final_error(&self) -> bool {
+        match self {
+            Self::Join(reply) => is_final(reply.error_code),
+            Self::Sync(reply) => is_final(reply.error_code),
+            Self::Heartbeat(reply) => is_final(reply.error_code),
+            Self::ConsumerHeartbeat(reply) => is_final(reply.error_code),
+            Self::DescribeConsumer(reply) => is_final(reply.error_code),
+            Self::Delete(reply) => is_final(reply.error_code),
+            Self::FetchOffsets(reply) => is_final(reply.error_code),
+            Self::Describe(reply) => {
+                is_final(reply.error_code) || reply.group_state.as_str() == replies::DEAD
+            }
+            Self::Leave(reply) => {
+                is_final(reply.error_code) || reply.members.iter().any(|member| is_final(member.error_code))
+            }
+            Self::CommitOffsets(reply) => {
+                let mut partitions = reply.topics.iter().flat_map(|topic| &topic.partitions);
+                partitions.any(|partition| is_final(partition.error_code))
+            }
+            Self::CommitInTransaction(reply) => {
+                let mut partitions = reply.topics.iter().flat_map(|topic| &topic.partitions);
+                partitions.any(|partition| is_final(partition.error_code))
+            }
+            Self::DeleteOffsets(reply) => {
+                let mut partitions = reply.topics.iter().flat_map(|topic| &topic.partitions);
+                is_final(reply.error_code) || partitions.any(|partition| is_final(partition.error_code))
+            }
+            Self::List(reply) => reply.as_ref().is_err_and(|error| is_final(error.code())),
+        }
+    }
+}
+
+fn is_final(code: i16) -> bool {
+    match ErrorCode::from_code(code) {
+        // The last two are steps of every rebalance.
+        Some(ErrorCode::None | ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired) => false,
+        Some(error) => !error.is_retriable(),
+        None => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::OffsetCommitRequest;
+    use kafka_protocol::messages::offset_commit_request::{
+        OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+    };
+
+    use super::*;
+
+    #[test]
+    fn errors_that_end_a_membership_are_final_wherever_they_stand() {
+        let topic = OffsetCommitRequestTopic::default()
+            .with_partitions(vec![OffsetCommitRequestPartition::default()]);
+        let commit = OffsetCommitRequest::default().with_topics(vec![topic]);
+        for (error, is_final) in [
+            (ErrorCode::None, false),
+            (ErrorCode::RebalanceInProgress, false),
+            (ErrorCode::NotCoordinator, false),
+            (ErrorCode::UnknownMemberId, true),
+            (ErrorCode::IllegalGeneration, true),
+            (ErrorCode::FencedInstanceId, true),
+        ] {
+            assert_eq!(replies::heartbeat(error).has_final_error(), is_final, "{error}");
+            let refused = replies::commit_refused(&commit, error);
+            assert_eq!(refused.has_final_error(), is_final, "{error}");
+        }
+    }
+}
