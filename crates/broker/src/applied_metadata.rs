@@ -1,28 +1,38 @@
-//! Tells other nodes all that this broker knows of the cluster. It may be what is left of the metadata when most controllers
-//! are lost for good: `ottla quorum recover` asks every broker.
+//! The broker's side of `ottla quorum recover`: it serves the metadata that it has applied, and accepts one recovery.
 
 use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::stream::{BoxStream, iter};
-use metadata::{ClusterImage, snapshot_entries};
+use metadata::snapshot_chunks;
+use protocol::Offset;
 use protocol::grpc::v1::applied_metadata_server::{AppliedMetadata, AppliedMetadataServer};
-use protocol::grpc::v1::{AppliedMetadataRequest, SnapshotChunk};
+use protocol::grpc::v1::{
+    AcceptRecoveryRequest, AcceptRecoveryResponse, AppliedMetadataRequest, InternalHello, SnapshotChunk,
+};
 use tonic::{Request, Response, Status};
 
 use crate::identity::NodeIdentity;
-use crate::session::ImageStore;
+use crate::session::MetadataStore;
 
 /// The AppliedMetadata service of a broker.
 #[derive(Debug)]
 pub(crate) struct AppliedMetadataService {
     identity: Arc<NodeIdentity>,
-    images: ImageStore,
+    store: Arc<MetadataStore>,
 }
 
 impl AppliedMetadataService {
-    pub(crate) fn server(identity: Arc<NodeIdentity>, images: ImageStore) -> AppliedMetadataServer<Self> {
-        AppliedMetadataServer::new(Self { identity, images })
+    pub(crate) fn server(
+        identity: Arc<NodeIdentity>,
+        store: Arc<MetadataStore>,
+    ) -> AppliedMetadataServer<Self> {
+        AppliedMetadataServer::new(Self { identity, store })
+    }
+
+    fn check(&self, hello: Option<&InternalHello>) -> Result<(), Status> {
+        let hello = hello.ok_or_else(|| Status::invalid_argument("the request has no greeting"))?;
+        Ok(self.identity.check(hello)?)
     }
 }
 
@@ -30,42 +40,29 @@ impl AppliedMetadataService {
 impl AppliedMetadata for AppliedMetadataService {
     type ReadStream = BoxStream<'static, Result<SnapshotChunk, Status>>;
 
-    async fn accept_recovery(
-        &self,
-        _: Request<protocol::grpc::v1::AcceptRecoveryRequest>,
-    ) -> Result<Response<protocol::grpc::v1::AcceptRecoveryResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
-
     async fn read(
         &self,
         request: Request<AppliedMetadataRequest>,
     ) -> Result<Response<Self::ReadStream>, Status> {
-        let hello = request.into_inner().hello;
-        let hello = hello.ok_or_else(|| Status::invalid_argument("the request has no greeting"))?;
-        self.identity.check(&hello)?;
-        let image = self.images.current();
-        if image.offset.is_none() {
-            return Err(Status::unavailable("it has no metadata yet"));
-        }
-        Ok(Response::new(iter(chunks(&image)).map(Ok).boxed()))
+        self.check(request.get_ref().hello.as_ref())?;
+        let image = self.store.image();
+        let image = image.ok_or_else(|| Status::not_found("it has no metadata yet"))?;
+        Ok(Response::new(iter(snapshot_chunks(&image)).map(Ok).boxed()))
     }
-}
 
-/// The image as a snapshot, made as it is sent.
-fn chunks(image: &ClusterImage) -> impl Iterator<Item = SnapshotChunk> + use<> {
-    let (header, entries) = snapshot_entries(image);
-    let first = SnapshotChunk {
-        header: Some(header),
-        ..SnapshotChunk::default()
-    };
-    let entries = entries.map(|entry| SnapshotChunk {
-        entry: Some(entry),
-        ..SnapshotChunk::default()
-    });
-    let last = SnapshotChunk {
-        last: true,
-        ..SnapshotChunk::default()
-    };
-    [first].into_iter().chain(entries).chain([last])
+    async fn accept_recovery(
+        &self,
+        request: Request<AcceptRecoveryRequest>,
+    ) -> Result<Response<AcceptRecoveryResponse>, Status> {
+        let request = request.into_inner();
+        self.check(request.hello.as_ref())?;
+        let store = Arc::clone(&self.store);
+        let replaces: Vec<Offset> = request.replaces.into_iter().map(Offset).collect();
+        let accepted =
+            tokio::task::spawn_blocking(move || store.accept_recovery(Offset(request.recovery), replaces))
+                .await
+                .unwrap_or_else(|error| Err(error.into()))
+                .map_err(|error| Status::unavailable(format!("the recovery cannot be stored: {error}")))?;
+        Ok(Response::new(AcceptRecoveryResponse { accepted }))
+    }
 }

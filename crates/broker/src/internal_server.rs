@@ -4,23 +4,34 @@
 use std::sync::Arc;
 
 use protocol::grpc::v1::node_server::{Node, NodeServer};
-use protocol::grpc::v1::{ControllerAddress, NodeProcess, ProbeReply, ProbeRequest};
+use protocol::grpc::v1::{ControllerAddress, MetadataStatus, NodeProcess, ProbeReply, ProbeRequest};
 use tonic::{Request, Response, Status};
 
 use crate::controller_client::ControllerLocator;
 use crate::identity::NodeIdentity;
+use crate::session::MetadataStore;
 
 /// The Node service of a broker.
 #[derive(Clone, Debug)]
 pub struct NodeService {
     identity: Arc<NodeIdentity>,
     locator: ControllerLocator,
+    /// `None` while the log directories are being opened.
+    metadata: Option<Arc<MetadataStore>>,
 }
 
 impl NodeService {
     /// Answers with `identity`, and with what `locator` last learned.
-    pub fn server(identity: Arc<NodeIdentity>, locator: ControllerLocator) -> NodeServer<Self> {
-        NodeServer::new(Self { identity, locator })
+    pub fn server(
+        identity: Arc<NodeIdentity>,
+        locator: ControllerLocator,
+        metadata: Option<Arc<MetadataStore>>,
+    ) -> NodeServer<Self> {
+        NodeServer::new(Self {
+            identity,
+            locator,
+            metadata,
+        })
     }
 }
 
@@ -36,8 +47,12 @@ impl Node for NodeService {
             address: active.address,
             epoch: active.epoch.get(),
         });
+        let starting = MetadataStatus {
+            starting: true,
+            ..MetadataStatus::default()
+        };
         Ok(Response::new(ProbeReply {
-            metadata: None,
+            metadata: Some(self.metadata.as_ref().map_or(starting, |store| store.status())),
             hello: Some(self.identity.hello(None)),
             active_controller,
             quorum: None,

@@ -123,7 +123,7 @@ impl Broker {
                 images: images.clone(),
                 consumer,
                 broker_epoch,
-                notes: Arc::default(),
+                store: Arc::default(),
             },
             stop.clone(),
         );

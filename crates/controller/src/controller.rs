@@ -25,6 +25,7 @@ use crate::first_credentials::{FirstCredentials, FirstCredentialsError};
 use crate::identity::NodeIdentity;
 use crate::metric;
 use crate::node_service::NodeService;
+use crate::quorum_recovery::AppliedMetadataService;
 use crate::raft::{RaftNode, RaftSettings, RaftStartError};
 use crate::session_service::SessionService;
 
@@ -144,6 +145,10 @@ impl Controller {
         let requests = ControllerService::new(Arc::clone(&identity), node.clone(), events, &watches);
         routes
             .add_service(node.service())
+            .add_service(AppliedMetadataService::server(
+                Arc::clone(&identity),
+                node.images(),
+            ))
             .add_service(BrokerSessionServer::new(sessions).max_decoding_message_size(MAX_MESSAGE))
             .add_service(
                 ControllerServer::new(requests)
@@ -166,6 +171,7 @@ impl Controller {
                 node.keeper().clone(),
             ),
             waits: node.keeper().waits(),
+            awaits_brokers: node.keeper().awaits_brokers(),
             voters: node.keeper().told(),
             identity,
             active: watches.active,
@@ -184,6 +190,7 @@ pub struct ControllerHandle {
     routes: Routes,
     node_service: NodeService,
     waits: watch::Receiver<Option<String>>,
+    awaits_brokers: watch::Receiver<bool>,
     voters: watch::Receiver<Vec<QuorumVoter>>,
     running: JoinHandle<()>,
 }
@@ -212,6 +219,11 @@ impl ControllerHandle {
     /// majority alone.
     pub fn waits(&self) -> watch::Receiver<Option<String>> {
         self.waits.clone()
+    }
+
+    /// Whether this controller was recovered, and needs nothing but the brokers' responses to become active.
+    pub fn awaits_brokers(&self) -> watch::Receiver<bool> {
+        self.awaits_brokers.clone()
     }
 
     /// Who votes, and where; empty while the metadata log does not say.
@@ -249,7 +261,7 @@ impl ControllerHandle {
 }
 
 /// Who the controller on a formatted directory is.
-pub(crate) async fn identify(
+async fn identify(
     (log_dir, node_id, cluster_id): (&Path, BrokerId, Option<&ClusterId>),
     incarnation: IncarnationId,
     dialer: Dialer,

@@ -23,7 +23,7 @@ mod joins_quorum;
 mod metric;
 mod node_service;
 mod prober;
-mod quorum_recovery;
+pub mod quorum_recovery;
 mod raft;
 mod removal;
 mod session_service;
@@ -32,5 +32,4 @@ pub use controller::{Controller, ControllerConfig, ControllerHandle, StartError}
 pub use event_loop::{ActiveController, ActiveView};
 pub use identity::{HelloRefused, NodeIdentity, Peer};
 pub use joins_quorum::join_only;
-pub use quorum_recovery::{Reached, Survey, Survivor, SurvivorConfig, SurvivorError, Witness};
-pub use raft::{RaftSettings, RaftStartError, RecoveryError};
+pub use raft::{RaftSettings, RaftStartError, RecoveryError, voter_change};

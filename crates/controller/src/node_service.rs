@@ -37,9 +37,14 @@ impl NodeService {
 #[tonic::async_trait]
 impl Node for NodeService {
     async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
-        let peer = self.identity.check(request.into_inner().hello.as_ref())?;
+        let hello = request.into_inner().hello;
+        let peer = self.identity.check(hello.as_ref())?;
+        if let Some(hello) = hello.filter(|hello| hello.raft_id.is_none()) {
+            self.keeper
+                .on_broker_address(peer.node_id, &hello.controller_address);
+        }
         Ok(Response::new(ProbeReply {
-            metadata: None,
+            metadata: Some(self.keeper.metadata_status()),
             hello: Some(self.identity.hello(Some(BrokerId(peer.node_id.get())))),
             active_controller: self
                 .active

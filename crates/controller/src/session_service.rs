@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::{ClusterImage, snapshot_entries};
+use metadata::{ClusterImage, MetadataPosition, snapshot_entries};
 use protocol::grpc::v1::broker_message::Message as FromBroker;
 use protocol::grpc::v1::broker_session_server::BrokerSession;
 use protocol::grpc::v1::controller_message::Message as ToBroker;
@@ -12,7 +12,7 @@ use protocol::grpc::v1::{
     BrokerMessage, BrokerState, CommittedEntries, ControllerMessage, KafkaError, NotActive, QuorumVoter,
     QuorumVoters, Register, Registered, SnapshotChunk,
 };
-use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
+use protocol::{BrokerId, ErrorCode, LeaderEpoch, LineageId, Offset};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -118,9 +118,29 @@ impl SessionService {
     /// snapshot that the broker gets replaces what it has.
     async fn diverges(&self, register: &Register) -> Option<SessionRefusal> {
         let offset = Offset(register.metadata_offset);
-        let applied = self.images.borrow().offset;
-        if !self.active.borrow().is_self || Some(offset) > applied {
+        let image = self.images.borrow().clone();
+        if !self.active.borrow().is_self || Some(offset) > image.offset {
             return None;
+        }
+        let sent = register
+            .hello
+            .as_ref()
+            .and_then(|hello| LineageId::from_slice(&hello.lineage_id));
+        let position = MetadataPosition {
+            // Older brokers do not send it.
+            lineage: sent.or_else(|| image.lineage_id()),
+            epoch: LeaderEpoch(register.metadata_epoch),
+            offset,
+        };
+        if offset >= Offset::ZERO && !position.is_in_log_of(&image) {
+            return Some(SessionRefusal::Refused(KafkaError {
+                code: ErrorCode::UnknownServerError.code().into(),
+                message: format!(
+                    "the broker has applied metadata offset {offset} of controller epoch {}, which this quorum's log does not \
+                     contain: the quorum was founded again, or recovered without that broker",
+                    position.epoch
+                ),
+            }));
         }
         match self.log.epoch_at(offset).await {
             Ok(Some(epoch)) if epoch.get() != register.metadata_epoch => {

@@ -315,3 +315,54 @@ fn start_that_joins(cluster: &Cluster, id: i32, other: String) -> ServerNode {
     cluster.run(&[&format[..], &["--config", &config]].concat());
     ServerNode::start(&cluster.dir, &id.to_string(), &settings)
 }
+
+#[test]
+fn a_replaced_controller_that_returns_does_not_hide_its_successor() {
+    let dir = tempfile::tempdir().unwrap();
+    let all: Vec<(i32, u16)> = (101..104).map(|id| (id, free_port())).collect();
+    let named: Vec<String> = all
+        .iter()
+        .map(|(id, port)| format!("{id}@127.0.0.1:{port}"))
+        .collect();
+    let cluster = Cluster {
+        dir: dir.path().to_owned(),
+        voters: named.join(","),
+        broker_port: free_port(),
+    };
+    for &(id, port) in &all {
+        cluster.format(id, port);
+    }
+    let start = |&(id, port): &(i32, u16)| cluster.start(id, port);
+    let mut nodes: Vec<ServerNode> = all.iter().map(start).collect();
+    let _broker = cluster.start_broker();
+    nodes[2].kill();
+
+    // The successor has the same id, another disk and another port. The other nodes' files still name the old port.
+    let new_port = free_port();
+    let new_machine = tempfile::tempdir().unwrap();
+    let successor = Cluster {
+        dir: new_machine.path().to_owned(),
+        voters: format!("{},{},103@127.0.0.1:{new_port}", named[0], named[1]),
+        broker_port: cluster.broker_port,
+    };
+    successor.format(103, new_port);
+    let mut new = successor.start(103, new_port);
+    new.expect_log(A_WHILE, "its port is open", |log| {
+        log.contains("controller listening")
+    });
+    nodes[0].expect_ready(loopback(all[0].1), A_WHILE);
+    cluster.run(&["topics", "create", "before", "--partitions", "1"]);
+    cluster.run(&["quorum", "replace", "103", &loopback(new_port).to_string()]);
+
+    // 102 forgets where it found the successor, and cannot reach a majority without it.
+    nodes[2] = start(&all[2]);
+    nodes[2].expect_log(A_WHILE, "its port is open", |log| {
+        log.contains("controller listening")
+    });
+    nodes[0].kill();
+    nodes[1].kill();
+    nodes[1] = start(&all[1]);
+    nodes[1].expect_ready(loopback(all[1].1), A_WHILE);
+    cluster.run(&["topics", "create", "after", "--partitions", "1"]);
+    assert_eq!(cluster.voters(), [101, 102, 103]);
+}

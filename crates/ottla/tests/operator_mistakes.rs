@@ -16,7 +16,7 @@ use std::{
 
 use serde_json::Value;
 use support::{
-    free_port,
+    free_port, http_get,
     server_node::{ServerNode, broker_properties, controller_properties, loopback, ottla, properties},
 };
 
@@ -81,6 +81,17 @@ impl Scene {
     fn broker(&self, folder: &str) -> ServerNode {
         let mut broker = self.start_broker(folder);
         broker.expect_ready(loopback(self.port), WITHIN);
+        broker
+    }
+
+    /// A broker that has rejected the quorum, and is up but not ready.
+    fn rejecting_broker(&self, folder: &str) -> ServerNode {
+        let mut broker = self.start_broker(folder);
+        broker.expect_log(WITHIN, "it names the way out", |log| {
+            log.contains("last-metadata")
+        });
+        let readiness = http_get(loopback(self.port), "/readyz").unwrap();
+        assert!(readiness.starts_with("HTTP/1.1 503"), "{readiness}");
         broker
     }
 
@@ -219,9 +230,7 @@ fn a_quorum_that_was_formatted_by_mistake_touches_nothing() {
     fs::rename(scene.folder("controller"), scene.folder("right")).unwrap();
     scene.format_controller();
     let controller = scene.controller();
-    let mut refused = scene.start_broker("data");
-    let (status, said) = refused.expect_end(WITHIN, "it does not follow another quorum");
-    assert!(!status.success() && said.contains("last-metadata"), "{said}");
+    stop(scene.rejecting_broker("data"));
     stop(controller);
 
     fs::rename(scene.folder("controller"), scene.folder("wrong")).unwrap();
@@ -262,16 +271,13 @@ fn a_quorum_from_a_backup_touches_nothing() {
     fs::rename(scene.folder("controller"), scene.folder("right")).unwrap();
     fs::rename(scene.folder("backup"), scene.folder("controller")).unwrap();
     let controller = scene.controller();
-    let mut refused = scene.start_broker("data");
-    let (status, said) = refused.expect_end(WITHIN, "it does not follow an older quorum");
-    println!("an older quorum | {}", said.lines().last().unwrap_or_default());
-    assert!(!status.success() && said.contains("last-metadata"), "{said}");
+    let mut broker = scene.rejecting_broker("data");
     stop(controller);
 
     fs::remove_dir_all(scene.folder("controller")).unwrap();
     fs::rename(scene.folder("right"), scene.folder("controller")).unwrap();
     let _controller = scene.controller();
-    let _broker = scene.broker("data");
+    broker.expect_ready(loopback(scene.port), WITHIN);
     assert_eq!(scene.records(), (0..20).collect::<Vec<_>>());
 }
 

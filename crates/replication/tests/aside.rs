@@ -60,3 +60,56 @@ async fn what_lies_aside_goes_with_its_topic() {
     let left: Vec<_> = aside.iter().map(|log| log.topic_id).collect();
     assert_eq!(left, [Some(topics[1].topic_id)]);
 }
+
+#[tokio::test]
+async fn a_running_broker_keeps_a_topic_that_vanished_without_a_deletion() {
+    let (right, older) = (Cluster::with_brokers(&[ONE]), Cluster::with_brokers(&[ONE]));
+    let tp = right.create_topic("events", &[ONE]);
+    let broker = Broker::start(&right, ONE);
+    broker.catch_up().await;
+    append(&broker.partition(tp), &["acknowledged"], Acks::All)
+        .await
+        .expect("written");
+
+    let epoch = right.image().brokers[&ONE].epoch;
+    broker
+        .manager
+        .apply_image(&right.image(), older.image(), epoch)
+        .await;
+    assert_eq!(broker.logs.aside().len(), 1);
+    broker
+        .manager
+        .apply_image(&older.image(), right.image(), epoch)
+        .await;
+    assert_eq!(broker.partition(tp).log().log_end_offset(), Offset(1));
+}
+
+#[tokio::test]
+async fn a_restarted_broker_removes_a_topic_that_was_deleted_meanwhile() {
+    let cluster = Cluster::with_brokers(&[ONE]);
+    let tp = cluster.create_topic("events", &[ONE]);
+    let broker = Broker::start(&cluster, ONE);
+    broker.catch_up().await;
+    let (_, _, dir) = broker.stop().await;
+    cluster.delete_topic(tp);
+    let broker = next_run(&cluster, dir, 100).await;
+    assert!(broker.logs.get(tp).is_none() && broker.logs.aside().is_empty());
+}
+
+/// Metadata that has forgotten a move shows the old replicas as in sync, although they are empty.
+#[tokio::test]
+async fn a_copy_that_this_metadata_never_assigned_is_kept() {
+    let cluster = Cluster::with_brokers(&[ONE, TWO]);
+    let tp = cluster.create_topic("events", &[ONE]);
+    let broker = Broker::start(&cluster, ONE);
+    broker.catch_up().await;
+    let (_, _, mut dir) = broker.stop().await;
+    cluster.change(tp, |record| {
+        (record.replicas, record.isr, record.leader) = (vec![TWO], vec![TWO], Some(TWO));
+    });
+    for epoch in [100, 200] {
+        let broker = next_run(&cluster, dir, epoch).await;
+        assert_eq!(broker.logs.aside().len(), 1);
+        (_, _, dir) = broker.stop().await;
+    }
+}

@@ -163,6 +163,9 @@ async fn a_replica_whose_broker_was_down_when_it_was_taken_away_is_put_aside() {
     let epoch = BrokerEpoch(i64::from(id.0) + 100);
     cluster.register(id, epoch);
     nodes.push(Node::connect(Broker::start_in(&cluster, id, epoch, dir)));
+    let returned = &nodes[2].broker;
+    let directory = returned.logs.directory_of(tp).expect("it is there");
+    returned.manager.set_earlier_assignment([(directory, tp)].into());
     // Before the leader hears of the smaller ISR, and has the other join again.
     nodes[2].broker.catch_up().await;
     let left = directories(&nodes[2].broker, "events");

@@ -1,26 +1,24 @@
 //! What each log directory remembers of the broker's dealings with the controllers: the epoch under which it was
-//! last in use, and how far the metadata was applied. It is noted, durably, before replicas act on it.
+//! last in use, and the applied metadata. It is stored, durably, before replicas act on it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::ClusterImage;
-use metadata::delta::ImageDelta;
 use parking_lot::Mutex;
 use protocol::grpc::v1::DirectoryRuns;
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, TopicPartition};
 use storage::{LogManager, NamedDirectory};
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
 use super::directory_runs;
 use crate::controller_client::VoterNotes;
-use crate::session::{LastMetadata, MetadataNotes};
+use crate::session::MetadataStore;
 
-/// How often the place in the metadata log is noted where nothing depends on it.
-const NOTE_EVERY: Duration = Duration::from_secs(1);
+/// The interval of [`MetadataStore::checkpoint`].
+const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 
 /// The memory of all log directories that can be used.
 #[derive(Debug)]
@@ -28,7 +26,7 @@ pub(super) struct DirectoryMemory {
     logs: Arc<LogManager>,
     paths: Vec<PathBuf>,
     directories: Vec<Remembered>,
-    metadata: Arc<MetadataNotes>,
+    metadata: Arc<MetadataStore>,
     voters: Arc<VoterNotes>,
     epoch: Mutex<Option<BrokerEpoch>>,
 }
@@ -53,8 +51,9 @@ impl DirectoryMemory {
             NamedDirectory::Online(id) => Some((path.clone(), id)),
             _ => None,
         };
-        let (paths, ids): (Vec<PathBuf>, Vec<DirectoryId>) = log_dirs.iter().filter_map(online).unzip();
-        let metadata = Arc::new(MetadataNotes::read(&paths));
+        let online: Vec<_> = log_dirs.iter().filter_map(online).collect();
+        let metadata = Arc::new(MetadataStore::open(&online));
+        let (paths, ids): (Vec<PathBuf>, Vec<DirectoryId>) = online.into_iter().unzip();
         let voters = Arc::new(VoterNotes::read(&paths));
         let runs = directory_runs::leave(&paths, incarnation)
             .inspect_err(|error| warn!(%error, "a log directory from a backup may not be known as one"));
@@ -112,7 +111,7 @@ impl DirectoryMemory {
     }
 
     /// What was applied of the metadata.
-    pub(super) fn metadata(&self) -> &Arc<MetadataNotes> {
+    pub(super) fn metadata(&self) -> &Arc<MetadataStore> {
         &self.metadata
     }
 
@@ -121,24 +120,18 @@ impl DirectoryMemory {
         &self.voters
     }
 
-    /// To be called before the replicas of `broker` go from `older` to `newer` under `epoch`: what they might delete
-    /// or cut must not be asked for again by metadata that is older.
+    /// Stores the image and the broker epoch. Call it before the replicas of `broker` act on them.
     pub(super) async fn note(
         self: &Arc<Self>,
         broker: BrokerId,
-        (older, newer): (&ClusterImage, &ClusterImage),
+        image: &Arc<ClusterImage>,
         epoch: BrokerEpoch,
     ) {
-        let is_new_epoch = *self.epoch.lock() != Some(epoch);
-        let applied = LastMetadata::of(newer).filter(|_| is_new_epoch || may_destroy(broker, older, newer));
-        if !is_new_epoch && applied.is_none() {
+        self.metadata.store(image).await;
+        if *self.epoch.lock() == Some(epoch) {
             return;
         }
-        let waiting = if is_new_epoch {
-            waiting_for_disks(broker, newer, &self.logs.directories())
-        } else {
-            0
-        };
+        let waiting = waiting_for_disks(broker, image, &self.logs.directories());
         if waiting > 0 {
             warn!(
                 partitions = waiting,
@@ -148,14 +141,7 @@ impl DirectoryMemory {
             );
         }
         let memory = Arc::clone(self);
-        let noted = tokio::task::spawn_blocking(move || {
-            if let Some(applied) = applied {
-                memory.metadata.note(applied);
-            }
-            if is_new_epoch {
-                memory.note_epoch(epoch);
-            }
-        });
+        let noted = tokio::task::spawn_blocking(move || memory.note_epoch(epoch));
         if let Err(error) = noted.await {
             error!(%error, "what the controllers said was not noted");
         }
@@ -172,25 +158,18 @@ impl DirectoryMemory {
         }
     }
 
-    /// Notes now and then how far the metadata is applied, until told to stop.
-    pub(super) async fn keep_up(
-        self: Arc<Self>,
-        mut images: watch::Receiver<Arc<ClusterImage>>,
-        stop: CancellationToken,
-    ) {
+    /// Checkpoints the applied metadata periodically, until `stop`.
+    pub(super) async fn keep_up(self: Arc<Self>, stop: CancellationToken) {
         let follow = async {
-            while images.changed().await.is_ok() {
-                let applied = LastMetadata::of(&images.borrow_and_update());
+            loop {
+                tokio::time::sleep(CHECKPOINT_EVERY).await;
                 let metadata = Arc::clone(&self.metadata);
-                let noted = tokio::task::spawn_blocking(move || {
-                    if let Some(applied) = applied {
-                        metadata.note(applied);
-                    }
-                });
-                if noted.await.is_err() {
+                if tokio::task::spawn_blocking(move || metadata.checkpoint())
+                    .await
+                    .is_err()
+                {
                     return;
                 }
-                tokio::time::sleep(NOTE_EVERY).await;
             }
         };
         stop.run_until_cancelled(follow).await;
@@ -208,78 +187,4 @@ fn waiting_for_disks(broker: BrokerId, image: &ClusterImage, directories: &[Dire
         })
     };
     held.filter(is_waiting).count()
-}
-
-/// Whether the newer image may have the broker delete a replica, cut one to another leader's log, or keep less than
-/// before.
-fn may_destroy(broker: BrokerId, older: &ClusterImage, newer: &ClusterImage) -> bool {
-    let delta = ImageDelta::between(older, newer);
-    let holds = |image: &ClusterImage, tp| {
-        let partition = image.partition(tp);
-        partition.is_some_and(|partition| partition.replicas.contains(&broker))
-    };
-    !delta.removed_topics.is_empty()
-        || !delta.changed_configs.is_empty()
-        || delta.changed_partitions().any(|(tp, partition)| {
-            let leads = partition.leader == Some(broker);
-            let same_leader = older
-                .partition(tp)
-                .is_some_and(|old| old.leader_epoch == partition.leader_epoch);
-            let (held, holds) = (holds(older, tp), holds(newer, tp));
-            (held && !holds) || (holds && !leads && !same_leader)
-        })
-}
-
-#[cfg(test)]
-mod tests {
-    use metadata::records;
-    use protocol::grpc::v1::metadata_record::Record;
-    use protocol::grpc::v1::{BrokerIds, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord};
-    use protocol::{TopicId, TopicName};
-
-    use super::*;
-
-    fn led_by(leader: i32) -> Record {
-        Record::PartitionChange(PartitionChangeRecord {
-            topic_id: TopicId::ZERO.to_vec().into(),
-            leader: Some(leader),
-            bump_leader_epoch: true,
-            ..PartitionChangeRecord::default()
-        })
-    }
-
-    #[test]
-    fn only_what_may_destroy_data_has_to_wait_for_the_disk() {
-        let partition = Record::Partition(PartitionRecord {
-            topic_id: TopicId::ZERO.to_vec().into(),
-            replicas: vec![1, 2],
-            isr: vec![1, 2],
-            leader: 1,
-            directories: vec![DirectoryId::ZERO.to_vec().into(); 2],
-            ..PartitionRecord::default()
-        });
-        let topic = records::topic_record(TopicId::ZERO, &TopicName::new("t").unwrap());
-        let empty = ClusterImage::default();
-        let image = empty.speculate(&[topic, records::record(partition)]).unwrap();
-        let change = |record| image.speculate(&[records::record(record)]).unwrap();
-        let destroys = |broker, newer: &ClusterImage| may_destroy(BrokerId(broker), &image, newer);
-
-        let other_leader = change(led_by(2));
-        assert!(destroys(1, &other_leader), "it may have to cut its log");
-        assert!(!destroys(2, &other_leader) && !destroys(3, &other_leader));
-        let smaller_isr = change(Record::PartitionChange(PartitionChangeRecord {
-            topic_id: TopicId::ZERO.to_vec().into(),
-            isr: Some(BrokerIds { ids: vec![1] }),
-            ..PartitionChangeRecord::default()
-        }));
-        assert!(!destroys(2, &smaller_isr));
-        let removed = change(Record::RemoveTopic(RemoveTopicRecord {
-            topic_id: TopicId::ZERO.to_vec().into(),
-        }));
-        assert!(destroys(1, &removed));
-        assert!(
-            may_destroy(BrokerId(2), &empty, &image),
-            "all is new after a start"
-        );
-    }
 }

@@ -65,7 +65,7 @@ impl EarlyPorts {
         audience: Audience,
     ) -> std::io::Result<TcpListener> {
         let nobody = ControllerLocator::new(Arc::clone(&self.identity), Vec::new());
-        let node = NodeService::server(Arc::clone(&self.identity), nobody);
+        let node = NodeService::server(Arc::clone(&self.identity), nobody, None);
         self.serve(port, tls, audience, Routes::new(node), Router::new())
     }
 

@@ -28,7 +28,10 @@ pub(super) enum InitialSync {
 
 /// Whether the broker is ready, or the first thing that it waits for.
 pub(super) fn readiness(status: SessionStatus, sync: InitialSync) -> Readiness {
-    let detail = if !status.registered {
+    let detail = if status.rejects_quorum {
+        "the controllers do not have the metadata that this broker has applied; see the broker's log"
+            .to_owned()
+    } else if !status.registered {
         "not registered with an active controller".to_owned()
     } else if !status.caught_up {
         "catching up with the cluster's metadata".to_owned()

@@ -68,7 +68,10 @@ impl ImageConsumer for Reconciler {
                 self.name_directories().await;
             }
             let me = self.identity.node_id();
-            self.memory.note(me, (older, &newer), epoch).await;
+            if let Some(replicas) = self.memory.metadata().earlier_assignment(me, &newer) {
+                self.replicas.set_earlier_assignment(replicas);
+            }
+            self.memory.note(me, &newer, epoch).await;
             self.replicas.apply_image_under(lease, older, newer, epoch).await;
         }
         .boxed()

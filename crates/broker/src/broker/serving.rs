@@ -77,15 +77,17 @@ impl Serving {
         leaders: LeaderService,
     ) -> JoinHandle<()> {
         let identity = || Arc::clone(&base.identity);
+        let metadata = || Arc::clone(&base.metadata);
         let admin = AdminService::new(Arc::clone(&self.context), INTERNAL_PORT);
-        let node = Routes::new(NodeService::server(identity(), base.locator.clone()))
-            .add_service(replication_server(leaders))
-            .add_service(peers::admin::server(admin, identity()))
-            .add_service(RelayService::server(identity(), Arc::clone(&self.context)))
-            .add_service(AppliedMetadataService::server(
-                identity(),
-                self.context.images.clone(),
-            ));
+        let node = Routes::new(NodeService::server(
+            identity(),
+            base.locator.clone(),
+            Some(metadata()),
+        ))
+        .add_service(replication_server(leaders))
+        .add_service(peers::admin::server(admin, identity()))
+        .add_service(RelayService::server(identity(), Arc::clone(&self.context)))
+        .add_service(AppliedMetadataService::server(identity(), metadata()));
         let services = Services {
             tls: port.tls,
             audience,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use metrics_exporter_prometheus::PrometheusHandle;
-use protocol::{BrokerEpoch, DirectoryId, IncarnationId, Offset};
+use protocol::{BrokerEpoch, DirectoryId, IncarnationId};
 use storage::OpenError;
 use storage::descriptors;
 use storage::meta_properties::MetaPropertiesError;
@@ -46,7 +46,7 @@ use crate::peers::Peers;
 use crate::producer_ids::ProducerIds;
 use crate::records::Validator;
 use crate::session::{
-    self, ImageStore, Introduction, SessionHandle, SessionParts, SessionStatus, SessionTimings,
+    self, ImageStore, Introduction, MetadataStore, SessionHandle, SessionParts, SessionStatus, SessionTimings,
 };
 use crate::shutdown::NodeShutdown;
 use crate::topic_traffic::TopicTraffic;
@@ -97,6 +97,7 @@ pub(super) struct Base {
     pub(super) identity: Arc<NodeIdentity>,
     pub(super) locator: ControllerLocator,
     pub(super) images: ImageStore,
+    pub(super) metadata: Arc<MetadataStore>,
     pub(super) controller: ControllerClient,
     pub(super) broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
     pub(super) clock: ClusterClock,
@@ -146,7 +147,7 @@ impl Broker {
             initial_sync: base.watch_initial_sync(&context, open.subscribe()),
             context: Arc::clone(&context),
         };
-        base.keep_up(&context, &disks);
+        base.keep_up(&disks);
         tokio::spawn(follow_status(
             open,
             session.status(),
@@ -158,7 +159,7 @@ impl Broker {
         let bounds = Arc::downgrade(&replicas.manager);
         disks
             .logs
-            .background(move |tp| -> Option<Offset> { bounds.upgrade()?.high_watermark(tp) })?;
+            .background(move |tp| bounds.upgrade()?.cleanup_bounds(tp))?;
         Ok(Self {
             context,
             session,
@@ -190,6 +191,7 @@ impl Base {
             identity,
             locator,
             images,
+            metadata: Arc::clone(disks.memory.metadata()),
             broker_epoch,
             clock,
             started,
@@ -225,7 +227,7 @@ impl Base {
             images: self.images.clone(),
             consumer: Arc::new(reconciler),
             broker_epoch: epoch,
-            notes: Arc::clone(disks.memory.metadata()),
+            store: Arc::clone(&self.metadata),
         };
         session::start(parts, self.stop.child_token())
     }
@@ -352,12 +354,12 @@ impl Base {
     }
 
     /// Keeps what the log directories remember of the cluster.
-    fn keep_up(&self, context: &BrokerContext, disks: &Disks) {
+    fn keep_up(&self, disks: &Disks) {
         let registered = self.broker_epoch.clone();
         let noted = note_registration(Arc::clone(&disks.logs), registered, self.stop.child_token());
         tokio::spawn(noted);
         let memory = Arc::clone(&disks.memory);
-        tokio::spawn(memory.keep_up(context.images.subscribe(), self.stop.child_token()));
+        tokio::spawn(memory.keep_up(self.stop.child_token()));
     }
 }
 

@@ -117,6 +117,8 @@ struct Known {
     /// Where a controller was last given up.
     given_up: HashMap<BrokerId, String>,
     complain_at: Option<Instant>,
+    /// This broker's internal address, which is sent with each probe.
+    own_address: String,
 }
 
 impl Inner {
@@ -156,6 +158,18 @@ impl ControllerLocator {
                 known: Mutex::default(),
             }),
         }
+    }
+
+    /// Sends this broker's internal address with every probe, so that `ottla quorum recover` can find the broker.
+    pub fn announce(&self, internal_address: &str) {
+        internal_address.clone_into(&mut self.inner.known.lock().own_address);
+    }
+
+    /// Forgets the active controller and its epoch: they belong to a quorum that this broker does not follow.
+    pub fn reset(&self) {
+        let mut known = self.inner.known.lock();
+        known.active = None;
+        known.highest_epoch = LeaderEpoch::default();
     }
 
     /// The quorum says who votes now.
@@ -256,12 +270,23 @@ impl ControllerLocator {
         let mut answered = 0;
         let mut refusals = Vec::new();
         let mut found = false;
+        // Voters that have said themselves that they are active.
+        let mut confirmed = Vec::new();
         while let Ok(Some((voter, answer))) = timeout_at(until, probes.next()).await {
             match answer {
                 Ok(reply) => {
                     answered += 1;
-                    self.reached(voter);
-                    if let Some(active) = &reply.active_controller {
+                    // A replaced controller may answer under the id of its successor, at another address.
+                    let hinted = reply.active_controller.as_ref();
+                    let is_active = hinted.is_some_and(|active| active.node_id == voter.id.get());
+                    let is_removed = reply.quorum.as_ref().is_some_and(|quorum| quorum.removed);
+                    if !is_removed && (is_active || !confirmed.contains(&voter.id)) {
+                        self.reached(voter);
+                    }
+                    if is_active {
+                        confirmed.push(voter.id);
+                    }
+                    if let Some(active) = hinted {
                         self.learn(active);
                         if !found {
                             found = true;
@@ -309,9 +334,11 @@ impl ControllerLocator {
         &self,
         voter: &'a VoterAddress,
     ) -> (&'a VoterAddress, Result<ProbeReply, tonic::Status>) {
-        let request = ProbeRequest {
-            hello: Some(self.inner.identity.hello(Some(voter.id))),
-        };
+        let mut hello = self.inner.identity.hello(Some(voter.id));
+        hello
+            .controller_address
+            .clone_from(&self.inner.known.lock().own_address);
+        let request = ProbeRequest { hello: Some(hello) };
         let answer = match self.channel(&voter.address) {
             Ok(channel) => NodeClient::new(channel)
                 .probe(request)

@@ -15,14 +15,14 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use super::applier::{ReadyImage, apply_images};
 use super::conversation::{Conversation, Memory, SessionEnd, SessionRefused, Step};
 use super::lease::watch_lease;
 use super::size_news::SizeNews;
 use super::standing::Standing;
-use super::{ImageConsumer, ImageStore, Introduction, MetadataNotes, SessionStatus, SessionTimings};
+use super::{ImageConsumer, ImageStore, Introduction, MetadataStore, SessionStatus, SessionTimings};
 use crate::controller_client::{ActiveController, ControllerLocator, LocateError};
 use crate::identity::NodeIdentity;
 
@@ -36,6 +36,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How often a person is told that the quorum cannot be reached.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(5);
+/// The pause after a quorum was rejected. `ottla quorum recover` listens for longer than this.
+const REJECTED_PAUSE: Duration = Duration::from_secs(1);
+/// How often the reason for the rejection is logged.
+const LOG_REJECTION_EVERY: Duration = Duration::from_secs(30);
 /// How long a broker that wants to leave looks for a controller.
 const LEAVE_WITHOUT_SESSION: Duration = Duration::from_secs(1);
 
@@ -105,8 +109,8 @@ pub struct SessionParts {
     pub consumer: Arc<dyn ImageConsumer>,
     /// Where the epoch of each registration is published.
     pub broker_epoch: watch::Sender<Option<BrokerEpoch>>,
-    /// What the log directories remember of the quorum.
-    pub notes: Arc<MetadataNotes>,
+    /// The metadata that the broker has applied.
+    pub store: Arc<MetadataStore>,
 }
 
 impl std::fmt::Debug for SessionParts {
@@ -128,14 +132,16 @@ pub fn start(parts: SessionParts, stop: CancellationToken) -> SessionHandle {
         images,
         consumer,
         broker_epoch,
-        notes,
+        store,
     } = parts;
     let standing = Arc::new(Standing::new(consumer));
     let want_shutdown = watch::Sender::new(false);
     let status = standing.status.subscribe();
     tokio::spawn(apply_images(Arc::clone(&standing), images.clone(), stop.clone()));
     tokio::spawn(watch_lease(Arc::clone(&standing), timings.timeout, stop.clone()));
+    locator.announce(&introduction.internal_address);
     let client = Client {
+        memory: Memory::new(identity.node_id(), store),
         identity,
         introduction,
         timings,
@@ -144,7 +150,6 @@ pub fn start(parts: SessionParts, stop: CancellationToken) -> SessionHandle {
         standing,
         broker_epoch,
         want_shutdown: want_shutdown.subscribe(),
-        memory: Memory::new(notes),
         stop,
     };
     SessionHandle {
@@ -183,6 +188,7 @@ impl Client {
         let mut pause = RETRY_PAUSE;
         let mut complain_at = Instant::now() + COMPLAIN_EVERY;
         let mut taken_since = None;
+        let mut log_rejection_at = Instant::now();
         loop {
             let stop = self.stop.clone();
             let attempt = tokio::select! {
@@ -192,6 +198,24 @@ impl Client {
             self.standing
                 .status
                 .send_modify(|status| status.registered = false);
+            if let Some(reason) = self.foreign_quorum(&attempt) {
+                if Instant::now() >= log_rejection_at {
+                    log_rejection_at = Instant::now() + LOG_REJECTION_EVERY;
+                    error!(
+                        reason,
+                        "this broker does not follow the quorum; it stays up and is not ready"
+                    );
+                }
+                self.forget_quorum();
+                if stop
+                    .run_until_cancelled(tokio::time::sleep(REJECTED_PAUSE))
+                    .await
+                    .is_none()
+                {
+                    return Ok(());
+                }
+                continue;
+            }
             let why = match attempt {
                 Attempt::Stopped => return Ok(()),
                 Attempt::NotFound(LocateError::Refused { voter, reason }) => {
@@ -242,6 +266,43 @@ impl Client {
             }
             pause = (pause * 2).min(RETRY_PAUSE_MAX);
         }
+    }
+
+    /// Why the quorum is not this broker's, if the broker has metadata that a recovery may need. A broker without any exits
+    /// instead, because it is merely misconfigured.
+    fn foreign_quorum(&self, attempt: &Attempt) -> Option<String> {
+        if let Attempt::Ended {
+            end: SessionEnd::Refused(SessionRefused::Replaced(replaced)),
+            ..
+        } = attempt
+        {
+            return Some(replaced.to_string());
+        }
+        self.memory.store.position()?;
+        match attempt {
+            Attempt::NotFound(error @ LocateError::Refused { .. }) => Some(error.to_string()),
+            Attempt::Ended {
+                end:
+                    SessionEnd::Refused(
+                        refused @ (SessionRefused::ForeignMetadata(_) | SessionRefused::OtherCluster { .. }),
+                    ),
+                ..
+            } => Some(refused.to_string()),
+            _ => None,
+        }
+    }
+
+    /// Drops everything that was learned from a rejected quorum, including its epoch. The next quorum is verified from its first
+    /// entry on, as after a restart.
+    fn forget_quorum(&mut self) {
+        if !self.standing.status.borrow().rejects_quorum {
+            self.standing.resign();
+            self.standing
+                .status
+                .send_modify(|status| status.rejects_quorum = true);
+        }
+        self.memory = Memory::new(self.identity.node_id(), Arc::clone(&self.memory.store));
+        self.locator.reset();
     }
 
     /// Finds the active controller and holds one session with it.
@@ -315,8 +376,12 @@ impl Client {
     fn register(&self, active: &ActiveController) -> Register {
         let introduction = &self.introduction;
         let last = self.memory.last_entry();
+        let mut hello = self.identity.hello(Some(active.id));
+        if let Some(lineage) = last.and_then(|last| last.lineage) {
+            hello.lineage_id = lineage.to_vec().into();
+        }
         Register {
-            hello: Some(self.identity.hello(Some(active.id))),
+            hello: Some(hello),
             listeners: introduction.listeners.clone(),
             internal_address: introduction.internal_address.clone(),
             rack: introduction.rack.clone().unwrap_or_default(),
@@ -407,7 +472,7 @@ impl Client {
                                 self.broker_epoch.send_replace(Some(epoch));
                             }
                             self.standing.status.send_modify(|status| status.registered = true);
-                            offer_image(&self.standing, &conversation);
+                            offer_image(&self.standing, &self.images, &conversation);
                             true
                         }
                         Ok(Step::Image) => {
@@ -415,7 +480,7 @@ impl Client {
                             if *self.broker_epoch.borrow() != conversation.epoch() {
                                 self.broker_epoch.send_replace(conversation.epoch());
                             }
-                            offer_image(&self.standing, &conversation);
+                            offer_image(&self.standing, &self.images, &conversation);
                             false
                         }
                         Ok(Step::Voters(told)) => {
@@ -423,6 +488,9 @@ impl Client {
                             false
                         }
                         Ok(Step::State(state)) => {
+                            if !state.fenced {
+                                self.images.note_contact(self.timings);
+                            }
                             note_state(&self.standing, &state);
                             false
                         }
@@ -483,12 +551,14 @@ impl Client {
 }
 
 /// Hands the image on where it already contains this session's registration.
-fn offer_image(standing: &Standing, conversation: &Conversation<'_>) {
+fn offer_image(standing: &Standing, images: &ImageStore, conversation: &Conversation<'_>) {
     if let Some((epoch, image)) = conversation.ready_image() {
-        standing.ready.send_replace(Some(ReadyImage {
-            image: Arc::new(image.clone()),
-            epoch,
-        }));
+        standing
+            .status
+            .send_if_modified(|status| std::mem::take(&mut status.rejects_quorum));
+        let image = Arc::new(image.clone());
+        images.receive(&image);
+        standing.ready.send_replace(Some(ReadyImage { image, epoch }));
     }
 }
 

@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use metadata::{ApplyError, ClusterImage, SnapshotError, SnapshotReader};
+use metadata::{ApplyError, ClusterImage, MetadataPosition, SnapshotError, SnapshotReader};
 use protocol::grpc::v1::controller_message::Message;
 use protocol::grpc::v1::{
     BrokerState, CommittedEntries, ControllerAddress, ControllerMessage, QuorumVoter, QuorumVoters,
     Registered, SnapshotChunk,
 };
-use protocol::{BrokerEpoch, ClusterId, ErrorCode, LeaderEpoch, Offset};
+use protocol::{BrokerEpoch, BrokerId, ClusterId, ErrorCode, LeaderEpoch, Offset};
 
-use super::last_metadata::{ForeignMetadata, LastMetadata, MetadataNotes};
+use super::{ForeignMetadata, MetadataStore, ReplacedQuorum};
+
+const OTHER_ENTRY: &str = "the quorum's metadata ends earlier or has other entries";
 
 /// Why this broker cannot be part of the cluster. A person must see it; trying again does not help.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -29,6 +31,9 @@ pub enum SessionRefused {
     /// The quorum does not have what this broker has applied.
     #[error(transparent)]
     ForeignMetadata(#[from] ForeignMetadata),
+    /// A recovery has replaced the quorum.
+    #[error(transparent)]
+    Replaced(#[from] ReplacedQuorum),
     /// An entry of the metadata log that this version cannot fold into its image.
     #[error("the metadata log cannot be followed: {0}")]
     Entry(#[from] ApplyError),
@@ -83,12 +88,13 @@ pub(super) enum Step {
 /// The broker's memory of the metadata log: kept from session to session.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
+    broker: BrokerId,
     /// The fold of every committed entry received.
     pub(super) image: ClusterImage,
     /// The highest controller epoch obeyed.
     pub(super) highest_epoch: LeaderEpoch,
-    /// What the log directories remember of earlier runs.
-    pub(super) notes: Arc<MetadataNotes>,
+    /// What was applied, in this run and earlier ones.
+    pub(super) store: Arc<MetadataStore>,
     /// The image goes on from what the directories remember: nothing is shown or applied before.
     is_trusted: bool,
     /// The quorum has the entry that the directories remember, or cannot say so any more.
@@ -96,22 +102,23 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    pub(super) fn new(notes: Arc<MetadataNotes>) -> Self {
+    pub(super) fn new(broker: BrokerId, store: Arc<MetadataStore>) -> Self {
         Self {
-            notes,
+            broker,
+            store,
             ..Self::default()
         }
     }
 
     /// The last entry that this broker has, for the controller to find in its log. In a process without an image it
     /// is the one that an earlier run has applied, and [`Step::VouchedFor`] follows: the image is asked for next.
-    pub(super) fn last_entry(&self) -> Option<LastMetadata> {
-        LastMetadata::of(&self.image).or_else(|| self.to_vouch_for())
+    pub(super) fn last_entry(&self) -> Option<MetadataPosition> {
+        MetadataPosition::of(&self.image).or_else(|| self.to_vouch_for())
     }
 
-    fn to_vouch_for(&self) -> Option<LastMetadata> {
+    fn to_vouch_for(&self) -> Option<MetadataPosition> {
         let is_open = self.image.offset.is_none() && !self.is_vouched_for;
-        self.notes.latest().filter(|_| is_open)
+        self.store.position().filter(|_| is_open)
     }
 
     /// While a process catches up, the image itself, so that it is changed in place: nobody has seen it, and where an entry
@@ -126,7 +133,7 @@ impl Memory {
 
     /// Whether the quorum is known to be the one that this broker has followed so far.
     pub(super) fn is_trusted(&self) -> bool {
-        self.is_trusted || self.notes.latest().is_none()
+        self.is_trusted || self.store.position().is_none()
     }
 }
 
@@ -206,12 +213,11 @@ impl<'a> Conversation<'a> {
     fn foreign(&self, reason: String) -> SessionRefused {
         match self.memory.last_entry() {
             Some(known) => {
-                tracing::warn!(
+                tracing::debug!(
                     reason,
                     "the controller does not know this broker's last metadata entry"
                 );
-                let found = String::from("the quorum's metadata ends earlier, or has another entry there");
-                self.memory.notes.foreign(found, known).into()
+                self.memory.store.foreign(OTHER_ENTRY.to_owned(), known).into()
             }
             None => SessionRefused::ByController(reason),
         }
@@ -263,18 +269,21 @@ impl<'a> Conversation<'a> {
                 image.offset, self.memory.image.offset
             )));
         }
-        if let Some(known) = LastMetadata::of(&self.memory.image).filter(|known| !known.is_in_log_of(&image))
+        if let Some(known) = MetadataPosition::of(&self.memory.image)
+            && !image.continues(&self.memory.image)
         {
-            let found = ForeignMetadata::describe(&image);
-            return Err(SessionEnd::Refused(
-                self.memory.notes.foreign(found, known).into(),
-            ));
+            return Err(self.rejection(ForeignMetadata::describe(&image), known));
         }
         self.memory.image = image;
         self.image_step()
     }
 
+    fn rejection(&self, found: String, known: MetadataPosition) -> SessionEnd {
+        SessionEnd::Refused(self.memory.store.foreign(found, known).into())
+    }
+
     fn on_entries(&mut self, entries: CommittedEntries) -> Result<Step, SessionEnd> {
+        let stored = self.memory.store.image().filter(|_| !self.memory.is_trusted);
         for committed in entries.entries {
             let offset = Offset(committed.offset);
             let expected = self.memory.image.offset.map_or(Offset::ZERO, Offset::next);
@@ -292,6 +301,16 @@ impl<'a> Conversation<'a> {
             let older = self.memory.image_to_change();
             let folded = older.into_folded(offset, LeaderEpoch(committed.epoch), entry.as_ref());
             self.memory.image = folded.map_err(|error| SessionEnd::Refused(error.into()))?.image;
+            if self.memory.is_trusted {
+                self.memory.store.push_entry(committed);
+            }
+            // A restored quorum can write other entries at the same offset in the same epoch, but not under the same claim.
+            if let Some(stored) = stored.as_ref().filter(|stored| stored.offset == Some(offset))
+                && stored.claim != self.memory.image.claim
+                && let Some(known) = MetadataPosition::of(stored)
+            {
+                return Err(self.rejection(OTHER_ENTRY.to_owned(), known));
+            }
         }
         self.image_step()
     }
@@ -306,11 +325,20 @@ impl<'a> Conversation<'a> {
 
     /// The first image that is to be applied is compared with what the directories remember.
     fn image_step(&mut self) -> Result<Step, SessionEnd> {
-        let Some((_, image)) = self.ready_image() else {
+        let Some((epoch, image)) = self.ready_image() else {
             return Ok(Step::Nothing);
         };
+        let current = self.memory.store.check_not_replaced(image);
+        current.map_err(|replaced| SessionEnd::Refused(replaced.into()))?;
+        // The entry that registered this broker had no effect on its image: they belong to different histories.
+        let me = image.brokers.get(&self.memory.broker);
+        if me.is_some_and(|me| me.epoch < epoch)
+            && let Some(known) = self.memory.store.position()
+        {
+            return Err(self.rejection(OTHER_ENTRY.to_owned(), known));
+        }
         if !self.memory.is_trusted {
-            let checked = self.memory.notes.check(image);
+            let checked = self.memory.store.check(image);
             checked.map_err(|foreign| SessionEnd::Refused(foreign.into()))?;
             self.memory.is_trusted = true;
         }
@@ -323,6 +351,7 @@ mod tests {
     use prost::Message as _;
     use protocol::grpc::v1::{CommittedEntry, KafkaError, MetadataEntry, NotActive};
 
+    use super::super::last_metadata::PositionFile;
     use super::*;
 
     fn message(epoch: i32, message: Message) -> ControllerMessage {
@@ -380,13 +409,14 @@ mod tests {
     /// A broker whose last run had applied this entry.
     fn remembering(offset: i64) -> (tempfile::TempDir, Memory) {
         let dir = tempfile::tempdir().expect("temp dir");
-        let notes = MetadataNotes::read(&[dir.path().to_owned()]);
-        notes.note(LastMetadata {
+        let position = MetadataPosition {
             lineage: None,
             epoch: LeaderEpoch(1),
             offset: Offset(offset),
-        });
-        (dir, Memory::new(Arc::new(notes)))
+        };
+        PositionFile::open(dir.path()).write(position).unwrap();
+        let store = MetadataStore::open(&[(dir.path().to_owned(), protocol::DirectoryId::ZERO)]);
+        (dir, Memory::new(BrokerId(1), Arc::new(store)))
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! What a broker has applied of the metadata log, in a file of each log directory: so that after a restart, too, it
-//! tells the quorum that it followed from one out of a backup, or one that was founded anew.
+//! The position of the last metadata entry that a broker has applied, in a file of each log directory. It protects the broker
+//! from an older quorum even when the image itself could not be stored.
 //!
 //! ```text
 //! last-metadata   two slots of 4 KiB, written in turn; each:
@@ -17,9 +17,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use metadata::ClusterImage;
-use parking_lot::Mutex;
-use protocol::{LeaderEpoch, LineageId, Offset};
+use metadata::MetadataPosition;
+use protocol::{LeaderEpoch, Offset};
 use tracing::warn;
 
 const FILE: &str = "last-metadata";
@@ -27,319 +26,125 @@ const VERSION: &str = "version=1\n";
 /// A page: a write that is torn by a loss of power leaves the other slot as it was.
 const SLOT: usize = 4096;
 
-/// A place in the metadata log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LastMetadata {
-    /// Of the log; `None`: it had none yet.
-    pub lineage: Option<LineageId>,
-    /// The controller epoch of the entry at `offset`.
-    pub epoch: LeaderEpoch,
-    /// The last entry that was applied.
-    pub offset: Offset,
-}
-
-impl LastMetadata {
-    /// The place that an image shows; `None` before the first entry.
-    pub fn of(image: &ClusterImage) -> Option<Self> {
-        Some(Self {
-            lineage: image.lineage.map(|lineage| lineage.id),
-            epoch: image.epoch,
-            offset: image.offset?,
-        })
-    }
-
-    /// Whether a log that shows `image` can be the one that had this place.
-    pub fn is_in_log_of(&self, image: &ClusterImage) -> bool {
-        let begun_later = match (self.lineage, image.lineage) {
-            (None, None) => true,
-            // The log got its lineage after this place; another one was founded with it.
-            (None, Some(lineage)) => lineage.since > self.offset,
-            (Some(known), found) => found.is_some_and(|found| found.id == known),
-        };
-        begun_later && image.offset >= Some(self.offset)
-    }
-
-    fn render(&self) -> String {
-        let lineage = self.lineage.map(|id| id.to_string()).unwrap_or_default();
-        let body = format!(
-            "{VERSION}lineage.id={lineage}\ncontroller.epoch={}\noffset={}\n",
-            self.epoch, self.offset
-        );
-        let crc = crc32c::crc32c(body.as_bytes());
-        format!("{body}crc32c={crc:08x}\n")
-    }
-
-    /// `None` for a slot that was never written, is torn, or is of another version.
-    fn parse(slot: &[u8]) -> Option<Self> {
-        let text = str::from_utf8(slot).ok()?.trim_end_matches(['\0', '\n']);
-        let (body, crc) = text.split_at(text.rfind("crc32c=")?);
-        if crc != format!("crc32c={:08x}", crc32c::crc32c(body.as_bytes())) {
-            return None;
-        }
-        let mut lines = body.strip_prefix(VERSION)?.lines();
-        let mut value = |key: &str| lines.next()?.strip_prefix(key)?.strip_prefix('=');
-        let lineage = match value("lineage.id")? {
-            "" => None,
-            id => Some(id.parse().ok()?),
-        };
-        Some(Self {
-            lineage,
-            epoch: LeaderEpoch(value("controller.epoch")?.parse().ok()?),
-            offset: Offset(value("offset")?.parse().ok()?),
-        })
-    }
-}
-
-/// A quorum whose metadata does not contain what this broker has applied.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{found}, and this broker has applied offset {} of epoch {}{}: the controllers' disks are from a backup, or were \
-     formatted anew; bring the right ones back, or, to follow this quorum and give up what it does not know, remove {}",
-    .known.offset, .known.epoch, lineage_text(.known.lineage), list(.files)
-)]
-pub struct ForeignMetadata {
-    /// What the quorum has, as a sentence's beginning.
-    pub found: String,
-    /// What this broker has applied.
-    pub known: LastMetadata,
-    /// The files that say so.
-    pub files: Vec<PathBuf>,
-}
-
-impl ForeignMetadata {
-    /// How an image is told of in it.
-    pub(super) fn describe(image: &ClusterImage) -> String {
-        let offset = image.offset.map_or(-1, Offset::get);
-        let lineage = lineage_text(image.lineage.map(|lineage| lineage.id));
-        format!("the quorum's metadata ends at offset {offset}{lineage}")
-    }
-}
-
-fn lineage_text(lineage: Option<LineageId>) -> String {
-    lineage.map_or_else(
-        || String::from(" in a log without lineage"),
-        |id| format!(" in the log of lineage {id}"),
-    )
-}
-
-fn list(files: &[PathBuf]) -> String {
-    let names: Vec<_> = files.iter().map(|file| file.display().to_string()).collect();
-    names.join(" and ")
-}
-
-/// The files of all log directories.
-#[derive(Debug, Default)]
-pub struct MetadataNotes {
-    files: Vec<NoteFile>,
-}
-
+/// The file of one log directory.
 #[derive(Debug)]
-struct NoteFile {
+pub(super) struct PositionFile {
     path: PathBuf,
-    state: Mutex<NoteState>,
-}
-
-#[derive(Debug, Default)]
-struct NoteState {
-    noted: Option<LastMetadata>,
+    position: Option<MetadataPosition>,
     /// Open from the first write on, with the slot that is next.
     open: Option<(File, u64)>,
-    /// Said once.
-    has_failed: bool,
 }
 
-impl MetadataNotes {
-    /// Reads what the directories remember. One that cannot be read remembers nothing. Blocking.
-    pub fn read(directories: &[PathBuf]) -> Self {
-        let file = |directory: &PathBuf| {
-            let path = directory.join(FILE);
-            let noted = match storage::read_if_present(&path) {
-                Ok(bytes) => bytes.as_deref().and_then(newest),
-                Err(error) => {
-                    warn!(file = %path.display(), %error, "what was applied of the metadata cannot be read");
-                    None
-                }
-            };
-            let state = NoteState {
-                noted,
-                ..NoteState::default()
-            };
-            NoteFile {
-                path,
-                state: Mutex::new(state),
-            }
-        };
+impl PositionFile {
+    pub(super) fn path_in(directory: &Path) -> PathBuf {
+        directory.join(FILE)
+    }
+
+    /// Reads the file. One that cannot be read counts as absent. Blocking.
+    pub(super) fn open(directory: &Path) -> Self {
+        let path = Self::path_in(directory);
+        let bytes = storage::read_if_present(&path)
+            .inspect_err(
+                |error| warn!(file = %path.display(), %error, "the applied metadata offset cannot be read"),
+            )
+            .unwrap_or_default()
+            .unwrap_or_default();
+        let position = bytes.chunks(SLOT).filter_map(parse).max_by_key(|at| at.offset);
         Self {
-            files: directories.iter().map(file).collect(),
+            path,
+            position,
+            open: None,
         }
     }
 
-    /// The latest place that a directory remembers.
-    pub fn latest(&self) -> Option<LastMetadata> {
-        let noted = self.files.iter().filter_map(|file| file.state.lock().noted);
-        noted.max_by_key(|noted| noted.offset)
+    pub(super) fn get(&self) -> Option<MetadataPosition> {
+        self.position
     }
 
-    /// Refuses an image that does not contain what one of the directories remembers.
-    pub fn check(&self, image: &ClusterImage) -> Result<(), ForeignMetadata> {
-        let contradicts = |noted: &LastMetadata| !noted.is_in_log_of(image);
-        let known = self.files.iter().filter_map(|file| file.state.lock().noted);
-        match known.filter(contradicts).max_by_key(|noted| noted.offset) {
-            None => Ok(()),
-            Some(known) => Err(self.foreign(ForeignMetadata::describe(image), known)),
+    /// Stores the position durably, unless the file is already as new. Blocking.
+    pub(super) fn write(&mut self, position: MetadataPosition) -> io::Result<()> {
+        if self
+            .position
+            .is_some_and(|stored| stored.offset >= position.offset)
+        {
+            return Ok(());
         }
-    }
-
-    /// A refusal that names every file that must go for the quorum to be followed.
-    pub(super) fn foreign(&self, found: String, known: LastMetadata) -> ForeignMetadata {
-        let remembering = self.files.iter().filter(|file| file.state.lock().noted.is_some());
-        ForeignMetadata {
-            found,
-            known,
-            files: remembering.map(|file| file.path.clone()).collect(),
-        }
-    }
-
-    /// Notes, durably, that this is applied from now on. A directory that cannot be written is passed over: were it
-    /// waited for, a full or a failing disk would keep the broker from what the metadata wants. Blocking.
-    pub fn note(&self, applied: LastMetadata) {
-        let write = |file: &NoteFile| file.note(applied);
-        match self.files.as_slice() {
-            [only] => write(only),
-            files => std::thread::scope(|scope| {
-                for file in files {
-                    scope.spawn(move || write(file));
-                }
-            }),
-        }
-    }
-}
-
-impl NoteFile {
-    fn note(&self, applied: LastMetadata) {
-        let mut state = self.state.lock();
-        if state.noted == Some(applied) {
-            return;
-        }
-        match state.write(&self.path, applied) {
-            Ok(()) => {
-                state.noted = Some(applied);
-                state.has_failed = false;
-            }
-            Err(error) if !state.has_failed => {
-                state.has_failed = true;
-                warn!(
-                    file = %self.path.display(), %error,
-                    "what is applied of the metadata cannot be noted: a quorum from a backup may not be known by it"
-                );
-            }
-            Err(_) => {}
-        }
-    }
-}
-
-impl NoteState {
-    fn write(&mut self, path: &Path, applied: LastMetadata) -> io::Result<()> {
-        let mut slot = applied.render().into_bytes();
+        let mut slot = render(position).into_bytes();
         slot.resize(SLOT, b'\n');
         if let Some((file, next)) = &mut self.open {
             file.write_all_at(&slot, *next * SLOT as u64)?;
             file.sync_data()?;
             *next = 1 - *next;
-            return Ok(());
+        } else {
+            // Both slots: what another run has left in them is older.
+            storage::write_atomically(&self.path, &slot.repeat(2))?;
+            self.open = Some((OpenOptions::new().write(true).open(&self.path)?, 0));
         }
-        // Both slots: what another run has left in them is older.
-        storage::write_atomically(path, &slot.repeat(2))?;
-        self.open = Some((OpenOptions::new().write(true).open(path)?, 0));
+        self.position = Some(position);
         Ok(())
     }
 }
 
-fn newest(bytes: &[u8]) -> Option<LastMetadata> {
-    let slots = bytes.chunks(SLOT).filter_map(LastMetadata::parse);
-    slots.max_by_key(|noted| noted.offset)
+fn render(position: MetadataPosition) -> String {
+    let lineage = position.lineage.map(|id| id.to_string()).unwrap_or_default();
+    let body = format!(
+        "{VERSION}lineage.id={lineage}\ncontroller.epoch={}\noffset={}\n",
+        position.epoch, position.offset
+    );
+    let crc = crc32c::crc32c(body.as_bytes());
+    format!("{body}crc32c={crc:08x}\n")
+}
+
+/// `None` for a slot that was never written, is torn, or is of another version.
+fn parse(slot: &[u8]) -> Option<MetadataPosition> {
+    let text = str::from_utf8(slot).ok()?.trim_end_matches(['\0', '\n']);
+    let (body, crc) = text.split_at(text.rfind("crc32c=")?);
+    if crc != format!("crc32c={:08x}", crc32c::crc32c(body.as_bytes())) {
+        return None;
+    }
+    let mut lines = body.strip_prefix(VERSION)?.lines();
+    let mut value = |key: &str| lines.next()?.strip_prefix(key)?.strip_prefix('=');
+    let lineage = match value("lineage.id")? {
+        "" => None,
+        id => Some(id.parse().ok()?),
+    };
+    Some(MetadataPosition {
+        lineage,
+        epoch: LeaderEpoch(value("controller.epoch")?.parse().ok()?),
+        offset: Offset(value("offset")?.parse().ok()?),
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use metadata::Lineage;
+    use protocol::LineageId;
 
     use super::*;
 
-    fn at(lineage: Option<LineageId>, offset: i64) -> LastMetadata {
-        LastMetadata {
+    #[test]
+    fn a_torn_write_leaves_the_position_before_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let lineage = Some(LineageId::random());
+        let at = |offset| MetadataPosition {
             lineage,
             epoch: LeaderEpoch(3),
             offset: Offset(offset),
-        }
-    }
-
-    fn image(lineage: Option<(LineageId, i64)>, offset: i64) -> ClusterImage {
-        let mut image = ClusterImage::default();
-        image.offset = Some(Offset(offset));
-        image.lineage = lineage.map(|(id, since)| Lineage {
-            id,
-            since: Offset(since),
-        });
-        image
-    }
-
-    #[test]
-    fn only_the_log_that_was_followed_is_followed_further() {
-        let (ours, theirs) = (LineageId::random(), LineageId::random());
-        for (known, found, fits) in [
-            (at(None, 7), image(None, 7), true),
-            (at(None, 7), image(None, 6), false),
-            (at(None, 7), image(Some((ours, 8)), 9), true),
-            // Founded under the same cluster id, with a lineage from the start.
-            (at(None, 7), image(Some((theirs, 1)), 900), false),
-            (at(Some(ours), 7), image(Some((ours, 1)), 7), true),
-            (at(Some(ours), 7), image(Some((ours, 1)), 6), false),
-            (at(Some(ours), 7), image(Some((theirs, 8)), 900), false),
-            (at(Some(ours), 7), image(None, 900), false),
-        ] {
-            assert_eq!(known.is_in_log_of(&found), fits, "{known:?} in {found:?}");
-        }
-    }
-
-    #[test]
-    fn the_latest_place_outlasts_a_torn_write_and_a_lost_disk() {
-        let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-        let paths = dirs.each_ref().map(|dir| dir.path().to_owned());
-        let lineage = Some(LineageId::random());
-        let notes = MetadataNotes::read(&paths);
-        assert_eq!((notes.latest(), notes.check(&image(None, 0))), (None, Ok(())));
+        };
+        let mut file = PositionFile::open(dir.path());
+        assert_eq!(file.get(), None);
         for offset in 5..9 {
-            notes.note(at(lineage, offset));
+            file.write(at(offset)).unwrap();
         }
-        assert_eq!(MetadataNotes::read(&paths).latest(), Some(at(lineage, 8)));
+        assert_eq!(PositionFile::open(dir.path()).get(), Some(at(8)));
 
-        let file = paths[0].join(FILE);
-        let whole = std::fs::read(&file).unwrap();
+        let whole = std::fs::read(&file.path).unwrap();
         assert_eq!(whole.len(), 2 * SLOT);
         for slot in 0..2 {
             let mut torn = whole.clone();
             torn[slot * SLOT + 40] ^= 1;
-            std::fs::write(&file, torn).unwrap();
-            let latest = MetadataNotes::read(&paths[..1]).latest().unwrap();
-            assert!(latest == at(lineage, 7) || latest == at(lineage, 8), "{latest:?}");
+            std::fs::write(&file.path, torn).unwrap();
+            let latest = PositionFile::open(dir.path()).get().unwrap();
+            assert!(latest == at(7) || latest == at(8), "{latest:?}");
         }
-        std::fs::remove_dir_all(&paths[0]).unwrap();
-        notes.note(at(lineage, 9));
-        assert_eq!(MetadataNotes::read(&paths).latest(), Some(at(lineage, 9)));
-    }
-
-    #[test]
-    fn a_refusal_names_what_was_found_and_every_file_that_stands_against_it() {
-        let dir = tempfile::tempdir().unwrap();
-        let paths = [dir.path().to_owned()];
-        MetadataNotes::read(&paths).note(at(None, 41));
-        let refused = MetadataNotes::read(&paths).check(&image(None, 12)).unwrap_err();
-        let text = refused.to_string();
-        for part in ["offset 12 ", "offset 41 ", "remove ", "last-metadata"] {
-            assert!(text.contains(part), "{part}: {text}");
-        }
-        std::fs::remove_file(&refused.files[0]).unwrap();
-        assert_eq!(MetadataNotes::read(&paths).check(&image(None, 12)), Ok(()));
     }
 }

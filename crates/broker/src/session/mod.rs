@@ -12,14 +12,19 @@
 //! Nor is a quorum followed that lacks what this broker has applied, in this run or an earlier one: it would have
 //! logs cut and put aside that the right quorum knows. What was applied lasts in the log directories. A run that
 //! has no image yet first presents the last entry that is remembered there, as if it went on from it; once the
-//! controller has found it in its log, the next session asks for everything.
+//! controller has found it in its log, the next session asks for everything. A broker that rejects the quorum
+//! stays up and keeps trying, so that `ottla quorum recover` can read its metadata.
 
+mod accepted_recovery;
 mod applier;
 mod client;
 mod conversation;
+mod foreign_metadata;
 mod image_store;
 mod last_metadata;
 mod lease;
+mod metadata_journal;
+mod metadata_store;
 mod size_news;
 mod standing;
 
@@ -34,8 +39,10 @@ use tokio::sync::watch;
 
 pub use client::{SessionHandle, SessionParts, start};
 pub use conversation::SessionRefused;
+pub use foreign_metadata::{ForeignMetadata, ReplacedQuorum};
 pub use image_store::{ImageBehind, ImageStore};
-pub use last_metadata::{ForeignMetadata, LastMetadata, MetadataNotes};
+pub use metadata_journal::read_stored_metadata;
+pub use metadata_store::MetadataStore;
 
 /// What becomes of images and of lost sessions: the replicas of this broker.
 pub trait ImageConsumer: Send + Sync + 'static {
@@ -139,6 +146,8 @@ pub struct SessionStatus {
     pub unfenced: bool,
     /// Every leadership has moved away: a controlled shutdown may end.
     pub may_shut_down: bool,
+    /// The last quorum that was found is not the one whose metadata this broker has applied.
+    pub rejects_quorum: bool,
 }
 
 impl SessionStatus {

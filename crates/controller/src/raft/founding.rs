@@ -38,6 +38,8 @@ pub(crate) struct Standing {
     pub(crate) joining: BTreeMap<BrokerId, Option<DirectoryId>>,
     /// Since which offset of its log.
     pub(crate) voters_offset: i64,
+    /// It has left the quorum, so its lists are out of date.
+    pub(crate) removed: bool,
 }
 
 impl From<&QuorumStanding> for Standing {
@@ -57,6 +59,7 @@ impl From<&QuorumStanding> for Standing {
             voters: members(&standing.voters),
             joining: members(&standing.joining),
             voters_offset: standing.voters_offset,
+            removed: standing.removed,
         }
     }
 }
@@ -293,7 +296,12 @@ pub(crate) fn judge_membership(own: &OwnStanding, answers: &BTreeMap<BrokerId, A
             .is_some_and(|known| known.is_none_or(|known| known == own.directory))
     };
     if has(&newest.voters) || has(&newest.joining) {
-        return Verdict::Member;
+        // Two controllers that were both left out still have each other in their lists.
+        return if newest.removed {
+            Verdict::Unheard
+        } else {
+            Verdict::Member
+        };
     }
     let id = own.id;
     if newest.voters_offset - own.last > RECOVERED_AHEAD {
@@ -372,6 +380,7 @@ mod tests {
             voters: voters.iter().copied().collect(),
             joining: BTreeMap::new(),
             voters_offset: if has_log { 0 } else { -1 },
+            removed: false,
         };
         Answer::Greeted(DirectoryId::random(), Some(standing))
     }
@@ -482,6 +491,7 @@ mod tests {
             voters: IDS.map(|id| (id, (id == IDS[2]).then_some(third))).into(),
             joining: BTreeMap::new(),
             voters_offset: 0,
+            removed: false,
         };
         let answers = BTreeMap::from([
             (IDS[0], Answer::Greeted(first, Some(with_log))),
@@ -514,6 +524,7 @@ mod tests {
                 voters: voters.iter().copied().collect(),
                 joining: joining.iter().map(|id| (*id, Some(directory))).collect(),
                 voters_offset,
+                removed: false,
             };
             BTreeMap::from([
                 (IDS[1], Answer::Greeted(DirectoryId::random(), Some(standing))),
@@ -540,6 +551,12 @@ mod tests {
         for members in [told(&without, &[IDS[0]], 9), told(&[(IDS[0], None)], &[], 9)] {
             assert_eq!(judge_membership(&own(false, 7), &members), Verdict::Member);
         }
+
+        let mut also_removed = told(&[(IDS[0], None)], &[], 7);
+        if let Some(Answer::Greeted(_, Some(standing))) = also_removed.get_mut(&IDS[1]) {
+            standing.removed = true;
+        }
+        assert_eq!(judge_membership(&own(true, 7), &also_removed), Verdict::Unheard);
 
         // A leader is left out by nothing but a recovery.
         let leader = OwnStanding {

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use metadata::ClusterImage;
+use metadata::{ClusterImage, MetadataPosition};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
-use protocol::grpc::v1::{QuorumStanding, QuorumVoter};
+use protocol::grpc::v1::{MetadataStatus, QuorumStanding, QuorumVoter};
 use protocol::{BrokerId, DirectoryId};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -28,6 +28,8 @@ use super::voters::Voters;
 use crate::identity::NodeIdentity;
 use crate::joins_quorum::Birth;
 use crate::prober;
+use crate::quorum_recovery::activation::ActivationBlocked;
+use crate::quorum_recovery::{Activator, SupersessionWatch};
 use crate::removal;
 
 /// The first pause between two rounds while something is open; it doubles up to [`PAUSE_MAX`].
@@ -37,6 +39,9 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 const PAUSE_SETTLED: Duration = Duration::from_secs(2);
 /// How often a person is told of a node that answers in the place of a voter.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(30);
+
+const SUPERSEDED: &str = "the quorum was recovered without this controller, which no longer votes. To use it again, format \
+    it with --no-initial-controllers and add it with `ottla quorum add`";
 
 /// Keeps what this controller knows of the voters. A clone is a handle.
 #[derive(Clone)]
@@ -52,6 +57,10 @@ pub(crate) struct Keeper {
     waits: watch::Sender<Option<String>>,
     /// Who votes, for brokers.
     told: watch::Sender<Vec<QuorumVoter>>,
+    activator: Arc<Activator>,
+    supersession: Arc<SupersessionWatch>,
+    /// A pending recovery lacks nothing but the brokers' responses.
+    awaits_brokers: watch::Sender<bool>,
 }
 
 impl Keeper {
@@ -61,8 +70,12 @@ impl Keeper {
         store: LogStore,
         voters: Arc<Voters>,
         images: watch::Receiver<Arc<ClusterImage>>,
+        (activator, supersession): (Activator, SupersessionWatch),
     ) -> Self {
         Self {
+            activator: Arc::new(activator),
+            supersession: Arc::new(supersession),
+            awaits_brokers: watch::Sender::new(false),
             identity,
             birth,
             log_dir: Arc::from(log_dir),
@@ -86,6 +99,25 @@ impl Keeper {
         self.waits.borrow().is_none()
     }
 
+    /// Whether a pending recovery lacks nothing but the brokers' responses.
+    pub(crate) fn awaits_brokers(&self) -> watch::Receiver<bool> {
+        self.awaits_brokers.subscribe()
+    }
+
+    /// A broker that looks for a controller has sent its internal address.
+    pub(crate) fn on_broker_address(&self, broker: BrokerId, address: &str) {
+        self.activator.update_address(broker, address);
+    }
+
+    /// The committed metadata, for others. A pending recovery reports none, so that it replaces no quorum.
+    pub(crate) fn metadata_status(&self) -> MetadataStatus {
+        let image = self.images.borrow().clone();
+        let position = MetadataPosition::of(&image).filter(|_| !self.activator.is_pending());
+        position.map_or_else(MetadataStatus::default, |at| {
+            at.to_status(image.recoveries.last())
+        })
+    }
+
     /// How this controller stands to the quorum, for others.
     pub(crate) fn standing(&self) -> QuorumStanding {
         let members = self.members();
@@ -94,7 +126,8 @@ impl Keeper {
         let image = self.images.borrow().clone();
         let lineage = image.lineage.map(|lineage| lineage.id.to_vec());
         QuorumStanding {
-            has_log: !self.store.is_blank(),
+            // The old voters must not step down for a recovery that the brokers may never accept.
+            has_log: !self.store.is_blank() && !self.activator.is_pending(),
             removed: self.voters.is_removed(),
             voters: self.to_wire(self.known_voters()),
             joining: self.to_wire(joining),
@@ -157,7 +190,8 @@ impl Keeper {
 
     /// A quorum of this controller alone: nobody is to be asked, and nobody to be waited for.
     pub(super) async fn begin_alone(&self) -> Result<(), RaftStartError> {
-        if self.known_voters() != BTreeSet::from([self.identity.node_id]) {
+        let was_recovered = !self.images.borrow().recoveries.is_empty();
+        if was_recovered || self.voters.is_removed() || !self.is_sole_voter() {
             if !self.store.is_blank() {
                 // The others may know that it has no vote any more: it does not campaign before they were asked.
                 self.raft.runtime_config().elect(false);
@@ -174,6 +208,10 @@ impl Keeper {
         // Raft does nothing where another disk is the one that votes.
         let elected = self.raft.trigger().elect(false).await;
         elected.map_err(|error| RaftStartError::Raft(error.to_string()))
+    }
+
+    fn is_sole_voter(&self) -> bool {
+        self.known_voters() == BTreeSet::from([self.identity.node_id])
     }
 
     /// Writes the first entry of a metadata log: the quorum's voters.
@@ -224,10 +262,14 @@ impl Keeper {
     pub(crate) async fn run(self, stop: CancellationToken) {
         let mut pause = PAUSE;
         let mut complain_at = Instant::now();
+        if stop.run_until_cancelled(self.activate_recovery()).await.is_none() {
+            return;
+        }
+        let mut is_first = true;
         loop {
             let settled = tokio::select! {
                 () = stop.cancelled() => return,
-                settled = self.round(&mut complain_at) => settled,
+                settled = self.round(&mut complain_at, std::mem::take(&mut is_first)) => settled,
             };
             let settled = settled.unwrap_or_else(|error| {
                 tracing::error!(%error, "what the voters say cannot be remembered");
@@ -241,14 +283,66 @@ impl Keeper {
         }
     }
 
+    /// Returns once the brokers have accepted the pending recovery, if there is one.
+    async fn activate_recovery(&self) {
+        let mut pause = PAUSE;
+        while self.activator.is_pending() {
+            let image = self.images.borrow().clone();
+            let attempt = self.activator.try_activate(&image).await;
+            let awaits_brokers = matches!(attempt, Ok(Err(ActivationBlocked::WaitingForBrokers(_))));
+            self.awaits_brokers.send_replace(awaits_brokers);
+            let reason = match attempt {
+                Ok(Ok(())) => {
+                    tracing::info!("the brokers have accepted the recovery");
+                    return;
+                }
+                Ok(Err(blocked)) => blocked.to_string(),
+                Err(error) => format!("the accepted recovery cannot be stored: {error}; retrying"),
+            };
+            if self.waits.send_replace(Some(reason.clone())).as_ref() != Some(&reason) {
+                tracing::warn!("{reason}");
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    /// Asks nodes outside the quorum whether a recovery has replaced it. Before its first election a controller asks any
+    /// brokers. Afterwards only the leader asks, and only fenced brokers, since the others follow it.
+    async fn look_for_recovery(&self, voters: &BTreeSet<BrokerId>, is_first: bool) {
+        let leads = self.raft.metrics().borrow_watched().state == ServerState::Leader;
+        if self.store.is_blank() || !(is_first || leads) {
+            return;
+        }
+        let image = self.images.borrow().clone();
+        let brokers = image.brokers.values().filter(|broker| is_first || broker.fenced);
+        let brokers = brokers
+            .map(|broker| (broker.id, broker.internal_address.clone()))
+            .collect();
+        let former = self.voters.configured().iter();
+        let former = former.filter(|(id, _)| !image.recoveries.is_empty() && !voters.contains(id));
+        let former = former.map(|(id, address)| (*id, address.clone())).collect();
+        self.supersession.ask(&image, former, brokers).await;
+    }
+
     /// Asks everybody once. Says whether all is known that there is to know.
-    async fn round(&self, complain_at: &mut Instant) -> Result<bool, RaftStartError> {
+    async fn round(&self, complain_at: &mut Instant, is_first: bool) -> Result<bool, RaftStartError> {
         let voters = self.known_voters();
         let others = voters.iter().filter(|voter| **voter != self.identity.node_id);
         let asked = others.map(async |&voter| (voter, self.ask(voter).await));
-        let answers: BTreeMap<BrokerId, Answer> = join_all(asked).await.into_iter().collect();
+        let (answers, ()) = tokio::join!(join_all(asked), self.look_for_recovery(&voters, is_first));
+        let answers: BTreeMap<BrokerId, Answer> = answers.into_iter().collect();
         if !self.store.is_blank() {
             self.note_removal(&answers).await;
+            if is_first
+                && self.is_sole_voter()
+                && self.takes_part()
+                && !self.images.borrow().recoveries.is_empty()
+            {
+                // `begin_alone` left the election to this round.
+                let elected = self.raft.trigger().elect(false).await;
+                elected.map_err(|error| RaftStartError::Raft(error.to_string()))?;
+            }
             self.tell_voters();
             let (pinned, strangers) = learn(self.voters.directories(), &voters, &answers);
             if !strangers.is_empty() && *complain_at <= Instant::now() {
@@ -324,9 +418,11 @@ impl Keeper {
             leads: metrics.state == ServerState::Leader,
         };
         let known = self.voters.removed();
+        let is_superseded = self.supersession.is_superseded(&self.images.borrow());
         let removed = match judge_membership(&own, answers) {
-            Verdict::Member => None,
             Verdict::Removed(waits) => Some(waits.to_string()),
+            _ if is_superseded => known.clone().or_else(|| Some(SUPERSEDED.to_owned())),
+            Verdict::Member => None,
             Verdict::Unheard => known.clone(),
         };
         if removed != known {
@@ -370,11 +466,20 @@ impl Keeper {
         };
         match self.identity.check_other(reply.hello.as_ref()) {
             Ok(peer) if peer.node_id == voter => {
-                self.voters.reached(voter, &address);
+                self.voters.on_probe_reply(voter, &address, peer.directory_id);
+                if !self.store.is_blank() {
+                    let image = self.images.borrow().clone();
+                    self.supersession.on_status(&image, reply.metadata).await;
+                }
                 Answer::Greeted(peer.directory_id, reply.quorum.as_ref().map(Standing::from))
             }
-            Ok(peer) => Answer::Refused(format!("node {} answers at {address}", peer.node_id)),
-            Err(refused) => Answer::Refused(refused.to_string()),
+            other => {
+                self.voters.missed(voter, &address, false);
+                Answer::Refused(match other {
+                    Ok(peer) => format!("node {} answers at {address}", peer.node_id),
+                    Err(refused) => refused.to_string(),
+                })
+            }
         }
     }
 }

@@ -33,7 +33,7 @@ mod state_machine;
 #[cfg(test)]
 mod storage_suite;
 mod types;
-mod voter_change;
+pub mod voter_change;
 mod voters;
 mod wire;
 
@@ -45,7 +45,7 @@ pub(crate) use node::{LogPosition, RaftNode, Role};
 pub(crate) use proposal::{Proposal, ProposalError};
 pub(crate) use quorum_view::{QuorumView, ReplicaView};
 pub use recovery::RecoveryError;
-pub(crate) use recovery::StoppedLog;
+pub(crate) use recovery::{NewLog, StoppedLog};
 pub use start_error::RaftStartError;
 pub(crate) use types::Voter;
 pub(crate) use voter_change::ChangeRefused;

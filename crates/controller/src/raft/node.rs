@@ -109,6 +109,8 @@ impl RaftNode {
             machine,
             voters,
             birth,
+            activator,
+            supersession,
         } = opening::open(&identity, &directory, (voters, address)).await?;
         let known = Arc::new(voters);
         let images = machine.watch();
@@ -131,6 +133,7 @@ impl RaftNode {
             store.clone(),
             Arc::clone(&known),
             images.clone(),
+            (activator, supersession),
         );
         keeper.begin_alone().await?;
         Ok(Self {

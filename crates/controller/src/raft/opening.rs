@@ -6,9 +6,10 @@ use std::path::Path;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use openraft::StorageHelper;
-use protocol::BrokerId;
+use protocol::{BrokerId, Offset};
 
 use super::log_store::LogStore;
+use super::recovery::finish_interrupted_exchange;
 use super::snapshot::SnapshotDirectory;
 use super::start_error::RaftStartError;
 use super::state_machine::StateMachine;
@@ -16,6 +17,7 @@ use super::types::{LogId, StoredMembership, Voter, is_raft_id_of, raft_id_of};
 use super::voters::Voters;
 use crate::identity::NodeIdentity;
 use crate::joins_quorum::Birth;
+use crate::quorum_recovery::{Activator, SupersessionWatch};
 use crate::removal;
 
 /// What Raft is started over.
@@ -24,6 +26,8 @@ pub(super) struct Opened {
     pub(super) machine: StateMachine,
     pub(super) voters: Voters,
     pub(super) birth: Birth,
+    pub(super) activator: Activator,
+    pub(super) supersession: SupersessionWatch,
 }
 
 /// Opens `directory` for this controller, whose configuration has these voters, and which others reach at this address.
@@ -33,10 +37,13 @@ pub(super) async fn open(
     (configured, address): (&[(BrokerId, String)], &str),
 ) -> Result<Opened, RaftStartError> {
     let log_dir = directory.parent().unwrap_or(directory).to_owned();
-    let removed = tokio::task::spawn_blocking(move || removal::load(&log_dir))
-        .await
-        .map_err(|error| RaftStartError::Raft(error.to_string()))?
-        .map_err(|error| RaftStartError::Storage(Box::new(error)))?;
+    let removed = tokio::task::spawn_blocking(move || {
+        finish_interrupted_exchange(&log_dir)?;
+        removal::load(&log_dir)
+    })
+    .await
+    .map_err(|error| RaftStartError::Raft(error.to_string()))?
+    .map_err(|error| RaftStartError::Storage(Box::new(error)))?;
     let (mut store, mut machine, birth) = tokio::task::spawn_blocking({
         let directory = directory.to_owned();
         move || open_files(&directory)
@@ -62,14 +69,27 @@ pub(super) async fn open(
         for (id, member) in members.membership().nodes() {
             voters.member(*id, member);
         }
-        Ok(voters)
+        let failed = |error| RaftStartError::Storage(Box::new(error));
+        let recovered_at = machine
+            .watch()
+            .borrow()
+            .recoveries
+            .last()
+            .map(|recovery| recovery.start);
+        let last = store.pointers().0.map(|id| Offset(id.index as i64));
+        let is_unused = recovered_at.is_some() && last <= recovered_at;
+        let activator = Activator::load(directory, identity, is_unused).map_err(failed)?;
+        let supersession = SupersessionWatch::load(directory, identity).map_err(failed)?;
+        Ok((voters, activator, supersession))
     };
     match checked.await {
-        Ok(voters) => Ok(Opened {
+        Ok((voters, activator, supersession)) => Ok(Opened {
             store,
             machine,
             voters,
             birth,
+            activator,
+            supersession,
         }),
         Err(refused) => {
             let _ = store.close().await;

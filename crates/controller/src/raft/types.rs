@@ -23,7 +23,8 @@ pub(crate) type Entry = alias::EntryOf<TypeConfig>;
 pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = alias::VoteOf<TypeConfig>;
 pub(crate) type Payload = openraft::EntryPayload<Command, u64, Voter>;
-pub(crate) type Membership = openraft::Membership<u64, Voter>;
+/// The quorum's members, and which of them vote.
+pub type Membership = openraft::Membership<u64, Voter>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, super::snapshot::SnapshotFile>;
@@ -63,14 +64,14 @@ impl fmt::Display for Applied {
 
 /// A member of the quorum: who it is, where it answers, and which directory holds its vote. Raft never sees it change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Voter {
+pub struct Voter {
     /// `host:port` of its internal port.
-    pub(crate) address: String,
+    pub address: String,
     /// The voter's directory; zero where commit b4c8e7f founded the quorum, which knew voters by their address alone.
-    pub(crate) directory_id: DirectoryId,
+    pub directory_id: DirectoryId,
     /// Its `node.id`; `None` where that is its id in Raft too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) node_id: Option<BrokerId>,
+    pub node_id: Option<BrokerId>,
 }
 
 impl Voter {

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::{BrokerId, DirectoryId};
 
-use super::types::{Membership, Voter};
+pub use super::types::{Membership, Voter};
 
 /// Why the members stay as they are.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ChangeRefused {
+pub enum ChangeRefused {
     /// A node id stands for one disk at a time.
     #[error(
         "controller {node_id} is in the quorum with directory {directory}: where that disk is gone for good, remove it \
@@ -44,13 +44,13 @@ fn of_directory(directory: Option<DirectoryId>) -> String {
 }
 
 /// Who votes. A list of an earlier version may be a joint one.
-pub(crate) fn voter_ids(members: &Membership) -> BTreeSet<u64> {
+pub fn voter_ids(members: &Membership) -> BTreeSet<u64> {
     members.voter_ids().collect()
 }
 
 /// The members with `voter` following the log; `None` where it does already, or votes. `directories` are those of members
 /// of which the log tells none.
-pub(crate) fn join(
+pub fn join(
     members: &Membership,
     directories: &BTreeMap<BrokerId, DirectoryId>,
     raft_id: u64,
@@ -75,14 +75,14 @@ pub(crate) fn join(
 }
 
 /// The members with this one voting.
-pub(crate) fn promote(members: &Membership, raft_id: u64) -> Option<Membership> {
+pub fn promote(members: &Membership, raft_id: u64) -> Option<Membership> {
     let mut voters = voter_ids(members);
     let follows = members.get_node(&raft_id).is_some();
     (follows && voters.insert(raft_id)).then(|| next(voters, nodes(members)))
 }
 
 /// The members without the controller `node_id`; where a directory is named, only if it runs on that.
-pub(crate) fn leave(
+pub fn leave(
     members: &Membership,
     directories: &BTreeMap<BrokerId, DirectoryId>,
     (node_id, directory): (BrokerId, Option<DirectoryId>),
@@ -109,7 +109,7 @@ pub(crate) fn leave(
 }
 
 /// Who of the voters keeps their majority from answering: empty where `answering` are one.
-pub(crate) fn missing_majority(members: &Membership, answering: &BTreeSet<u64>) -> Vec<BrokerId> {
+pub fn missing_majority(members: &Membership, answering: &BTreeSet<u64>) -> Vec<BrokerId> {
     let voters = voter_ids(members);
     if voters.intersection(answering).count() > voters.len() / 2 {
         return Vec::new();

@@ -233,11 +233,13 @@ impl Voters {
         }
     }
 
-    /// The directory of who answers in the place of `voter`, where it is not that voter.
+    /// The directory of who answers in the place of `voter`, where it is not that voter. Only a voter that Raft knows by its node
+    /// id has to be avoided for this reason. One that is known by its directory is named in each message, which any other disk
+    /// rejects, so its other addresses are still tried.
     pub(crate) fn stranger(&self, voter: BrokerId) -> Option<DirectoryId> {
         let known = self.known.lock();
         let found = known.strangers.get(&voter).copied();
-        found.filter(|found| known.directory_of(voter) != Some(*found))
+        found.filter(|found| !known.logged.contains_key(&voter) && known.directory_of(voter) != Some(*found))
     }
 
     /// The metadata log has this member; says who it is.
@@ -289,6 +291,17 @@ impl Voters {
         if !place.proven || place.current.as_deref() != Some(address) {
             place.current = Some(address.to_owned());
             place.proven = true;
+        }
+    }
+
+    /// A node with the id of `voter` has answered a probe at `address`, from `directory`. If that is not the voter's directory,
+    /// it is a controller that was replaced, and the voter may be at the next address.
+    pub(crate) fn on_probe_reply(&self, voter: BrokerId, address: &str, directory: DirectoryId) {
+        let expected = self.known.lock().directory_of(voter);
+        if expected.is_none_or(|expected| expected == directory) {
+            self.reached(voter, address);
+        } else {
+            self.missed(voter, address, false);
         }
     }
 
@@ -425,9 +438,15 @@ mod tests {
         }
 
         voters.know(BTreeMap::new(), BTreeMap::from([(new.node_id, new.directory_id)]));
-        assert_eq!(voters.stranger(new.node_id), Some(new.directory_id));
+        assert_eq!(
+            voters.stranger(new.node_id),
+            None,
+            "its messages name the directory"
+        );
         voters.member(raft_id_of(new.directory_id), &member(&new, "new:2"));
-        assert_eq!(voters.stranger(new.node_id), None);
+        let configured = voters.address(new.node_id);
+        voters.on_probe_reply(new.node_id, &configured, old.directory_id);
+        assert_eq!(voters.address(new.node_id), "new:2", "the replaced one answered");
         assert_eq!(voters.directories()[&new.node_id], new.directory_id);
     }
 }

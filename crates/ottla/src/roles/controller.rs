@@ -82,6 +82,7 @@ pub(super) async fn start(
     let stopping = stop.clone();
     let handle = Controller::start(config, stop).await?;
     let (active, waits) = (handle.active(), handle.waits());
+    let awaits_brokers = handle.awaits_brokers();
     let readiness = std::sync::Arc::new(move || {
         let view = active.borrow().clone();
         match view.active {
@@ -90,7 +91,8 @@ pub(super) async fn start(
                 detail: format!("controller {} is active", active.node_id),
             },
             None => Readiness {
-                ready: false,
+                // Brokers are often started only once the controllers are ready, and a recovery waits for brokers.
+                ready: *awaits_brokers.borrow(),
                 detail: match &*waits.borrow() {
                     Some(why) => format!("waiting for a quorum of controllers: {why}"),
                     None => "waiting for a quorum of controllers".to_owned(),

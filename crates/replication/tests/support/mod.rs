@@ -10,10 +10,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use metadata::records;
 use metadata::{
     BrokerRegistration, ClusterImage, ConfigResource, PartitionRegistration, Topic, configs::NodeDefaults,
 };
 use parking_lot::Mutex;
+use protocol::grpc::v1::{RemoveTopicRecord, metadata_record::Record};
 use protocol::{
     BrokerEpoch, BrokerId, DirectoryId, IncarnationId, LeaderEpoch, Offset, PartitionEpoch, PartitionIndex,
     TopicId, TopicName, TopicPartition, batch::BatchBuilder,
@@ -114,6 +116,17 @@ impl Cluster {
         let mut image = self.image.lock();
         let topic = image.topics.remove(&tp.topic_id).expect("the topic is there");
         image.topic_ids.remove(topic.name.as_str());
+        // This image is built by hand, so the deletion is recorded in another one.
+        let mut deletions = ClusterImage::default();
+        deletions.deleted_topics = image.deleted_topics.clone();
+        let removal = Record::RemoveTopic(RemoveTopicRecord {
+            topic_id: tp.topic_id.to_vec().into(),
+        });
+        let records = [
+            records::topic_record(tp.topic_id, &topic.name),
+            records::record(removal),
+        ];
+        image.deleted_topics = deletions.speculate(&records).expect("they fit").deleted_topics;
         let brokers: Vec<BrokerId> = image.brokers.keys().copied().collect();
         for id in brokers {
             image.partitions_by_broker.entry(id).or_default().remove(&tp);

@@ -26,8 +26,8 @@ pub(crate) struct Quorum {
 enum Action {
     #[command(flatten)]
     Online(Online),
-    /// Go on with one controller that is left, when most are lost for good. Run it on that one's machine, while it is
-    /// stopped. Says first what may be lost.
+    /// Make one controller a new quorum, when most or all are lost for good. Run it on that controller's machine, while it is
+    /// stopped and the brokers run. It shows what may be lost and asks for confirmation.
     Recover(recover::Recover),
 }
 

@@ -1,25 +1,41 @@
-//! `ottla quorum recover`: most controllers are lost for good, and one that is left goes on alone. It runs on that one's
-//! machine, while it is stopped, with its configuration.
+//! `ottla quorum recover`: most or all controllers are lost for good, and one controller becomes a new quorum. The command runs on
+//! that controller's machine, with its configuration, while it is stopped.
 
-use std::{path::PathBuf, process::ExitCode};
+mod discovery;
+mod report;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::{Context, ensure};
-use controller::{Reached, Survey, Survivor, SurvivorConfig, Witness};
+use broker::session::read_stored_metadata;
+use controller::quorum_recovery::{KnownNodes, Survivor, SurvivorConfig};
 use protocol::BrokerId;
+use storage::meta_properties;
 use transport::NodeTls;
 
 use super::super::confirm;
 use crate::config::{Layers, NodeConfig};
 
-/// Which controller is left, and how sure its operator is.
+/// The controller to recover, and further places to look for metadata.
 #[derive(Debug, clap::Args)]
 pub(super) struct Recover {
-    /// The properties file of the controller that is left. It must be stopped.
+    /// The properties file of the controller that becomes the new quorum. It must be stopped. Its directory may be empty.
     #[arg(long, short)]
     config: PathBuf,
     /// Override a key of the file.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
+    /// The internal address of a broker to ask, if none is found automatically. May be repeated.
+    #[arg(long = "broker", value_name = "HOST:PORT")]
+    brokers: Vec<String>,
+    /// Also read the metadata in this log directory of a stopped broker or controller. May be repeated.
+    #[arg(long = "log-dir", value_name = "DIR")]
+    log_dirs: Vec<PathBuf>,
+    /// If brokers have followed different quorums, continue the one that this broker has followed.
+    #[arg(long, value_name = "ID")]
+    from_broker: Option<i32>,
     /// Accept the loss without being asked.
     #[arg(long)]
     yes: bool,
@@ -33,9 +49,19 @@ impl Recover {
             .with_settings(&self.settings)?
             .resolve()?;
         let node = NodeConfig::from_properties(properties)?;
+        tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .context("cannot start the runtime")?
+            .block_on(self.recover(node))
+    }
+
+    async fn recover(self, node: NodeConfig) -> anyhow::Result<ExitCode> {
+        let own = node.node_id;
         let settings = node
             .controller
-            .with_context(|| format!("node {} is no controller", node.node_id))?;
+            .with_context(|| format!("node {own} is no controller"))?;
         let tls = match &node.node_tls {
             Some(settings) => {
                 NodeTls::new(settings).context("the certificates of the internal port cannot be used")?
@@ -43,142 +69,81 @@ impl Recover {
             None => NodeTls::none(),
         };
         let voters = node.voters.iter();
-        let config = SurvivorConfig {
-            node_id: node.node_id,
-            log_dir: settings.log_dir,
+        let survivor = Survivor::open(SurvivorConfig {
+            node_id: own,
+            log_dir: settings.log_dir.clone(),
             address: settings.advertised.to_string(),
-            voters: voters
-                .map(|voter| (voter.id, voter.address.to_string()))
-                .collect(),
+            voters: voters.map(|voter| (voter.id, voter.address.to_string())).collect(),
             dialer: tls.dialer(),
-        };
-        tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build()
-            .context("cannot start the runtime")?
-            .block_on(recover(config, self.yes))
-    }
-}
-
-async fn recover(config: SurvivorConfig, yes: bool) -> anyhow::Result<ExitCode> {
-    let own = config.node_id;
-    let survivor = Survivor::open(config)
+        })
         .await
-        .with_context(|| format!("controller {own} has to be stopped, and whole"))?;
-    let survey = survivor.survey().await;
-    ensure!(
-        survey.living.is_empty(),
-        "the quorum may live: {} with the metadata log. A second one beside it would tear the cluster apart. If most of its \
-         controllers are lost for good, stop those that are left first; this one is enough to go on",
-        listed(&survey.living, |(id, address)| format!(
-            "controller {id} answers at {address}"
-        ))
-    );
-    let reached = survivor.reached();
-    eprintln!("{}", tell(own, reached, &survey));
-    confirm(yes)?;
-    let kept = survivor.go_on_alone(survey.latest(reached)).await?;
-    println!(
-        "controller {own} is a quorum of its own: start it, and the brokers come to it by themselves. Then add others, \
-         formatted anew with --no-initial-controllers: ottla quorum add HOST:PORT\nThe log from before is kept in {}",
-        kept.display()
-    );
-    Ok(ExitCode::SUCCESS)
-}
+        .with_context(|| {
+            let directory = settings.log_dir.display();
+            format!("cannot open {directory}. Stop controller {own}. If its metadata log is damaged, move __cluster_metadata-0 away")
+        })?;
 
-fn listed<T>(items: &[T], name: impl Fn(&T) -> String) -> String {
-    items.iter().map(name).collect::<Vec<_>>().join(", ")
-}
-
-/// Who knows how much, and what may be lost.
-fn tell(own: BrokerId, reached: Reached, survey: &Survey) -> String {
-    let at = |reached: Reached| {
-        format!(
-            "metadata up to offset {} of epoch {}",
-            reached.offset, reached.epoch
-        )
-    };
-    let latest = survey.latest(reached).map(|witness| witness.broker);
-    let taken = |is_taken: bool| {
-        if is_taken {
-            "; the cluster goes on with this"
-        } else {
-            ""
-        }
-    };
-    let mut lines = vec![format!(
-        "Controller {own} becomes a quorum of its own. Not heard of: {}.",
-        match listed(&survey.silent, |id| format!("controller {id}")) {
-            nobody if nobody.is_empty() => "nobody".to_owned(),
-            silent => silent,
-        }
-    )];
-    lines.push(format!(
-        "  controller {own}: {}{}",
-        at(reached),
-        taken(latest.is_none())
-    ));
-    let mut unheard = Vec::new();
-    for witness @ Witness { broker, metadata } in &survey.brokers {
-        let told = match (witness.reached(), metadata) {
-            (Some(reached), _) => at(reached),
-            (None, Ok(_)) => "no metadata".to_owned(),
-            (None, Err(why)) => {
-                unheard.push(*broker);
-                format!("does not answer ({why})")
+        let mut known = KnownNodes::default();
+        known
+            .brokers
+            .extend(self.brokers.into_iter().map(|address| (None, address)));
+        for directory in node.broker.iter().flat_map(|broker| &broker.log_dirs) {
+            match read_stored_metadata(directory) {
+                Ok(stored) => known.stored.extend(stored.map(|image| (own, Arc::new(image)))),
+                Err(error) => eprintln!(
+                    "warning: the metadata in {} cannot be read: {error}",
+                    directory.display()
+                ),
             }
-        };
-        lines.push(format!(
-            "  broker {broker}: {told}{}",
-            taken(latest == Some(*broker))
-        ));
+        }
+        for directory in &self.log_dirs {
+            let read = read_directory(&mut known, directory, own).await;
+            read.with_context(|| format!("--log-dir {}", directory.display()))?;
+        }
+        match discovery::listen_for_brokers(&settings.listen, &tls).await {
+            Ok(found) => known
+                .brokers
+                .extend(found.into_iter().map(|(id, address)| (Some(id), address))),
+            // The lock on the log proves that the controller is stopped, and the log names brokers.
+            Err(error) if survivor.has_log() => eprintln!("warning: cannot listen for brokers: {error:#}"),
+            Err(error) => {
+                return Err(error.context(format!(
+                    "cannot listen for brokers. Stop controller {own} if it runs"
+                )));
+            }
+        }
+
+        let survey = survivor.survey(known).await;
+        let plan = survivor.plan(&survey, self.from_broker.map(BrokerId));
+        eprint!("{}", report::nodes(&survey, plan.as_ref().ok()));
+        let plan = plan?;
+        eprintln!("{}", report::consequences(own, &survey, &plan));
+        confirm(self.yes)?;
+        let kept = survivor.recover(&survey, plan).await?;
+        println!(
+            "controller {own} is a quorum of its own. Start it and the brokers; it becomes active once they have accepted the \
+             recovery. Then format other controllers with --no-initial-controllers and add them: ottla quorum add HOST:PORT"
+        );
+        if let Some(kept) = kept {
+            println!("The previous metadata log is kept in {}", kept.display());
+        }
+        Ok(ExitCode::SUCCESS)
     }
-    lines.push(
-        "Lost are changes that only the other controllers had: no broker that answers has acted on them."
-            .to_owned(),
-    );
-    if !unheard.is_empty() {
-        lines.push(format!(
-            "One that does not answer may have, and records that it acknowledged may be lost with them: if {} can be \
-             started, do that first.",
-            listed(&unheard, |id| format!("broker {id}"))
-        ));
-    }
-    lines.push(
-        "The other controllers have no vote any more, should they come back. Brokers keep their data."
-            .to_owned(),
-    );
-    lines.join("\n")
 }
 
-#[cfg(test)]
-mod tests {
-    use protocol::{LeaderEpoch, Offset};
-
-    use super::*;
-
-    #[test]
-    fn a_person_reads_who_is_missing_and_what_that_may_cost() {
-        let survey = Survey {
-            living: Vec::new(),
-            silent: vec![BrokerId(101), BrokerId(102)],
-            brokers: vec![Witness {
-                broker: BrokerId(2),
-                metadata: Err("refused".to_owned()),
-            }],
-        };
-        let reached = Reached {
-            epoch: LeaderEpoch(3),
-            offset: Offset(41),
-        };
-        let told = tell(BrokerId(103), reached, &survey);
-        for part in [
-            "controller 101, controller 102",
-            "offset 41 of epoch 3; the cluster goes on with this",
-            "if broker 2 can be started",
-        ] {
-            assert!(told.contains(part), "{part}: {told}");
-        }
-    }
+/// Reads what another stopped node has in one of its log directories.
+async fn read_directory(known: &mut KnownNodes, directory: &Path, own: BrokerId) -> anyhow::Result<()> {
+    let properties = meta_properties::load(directory)?;
+    let node = properties
+        .context("it has no meta.properties; name a directory from log.dirs")?
+        .node_id;
+    let stored = read_stored_metadata(directory)?;
+    let has_log = known.read_log(node, directory).await;
+    let has_log = has_log
+        .with_context(|| format!("stop node {node}, and do not name the directory of controller {own}"))?;
+    ensure!(
+        has_log || stored.is_some(),
+        "node {node} has stored no metadata there"
+    );
+    known.stored.extend(stored.map(|image| (node, Arc::new(image))));
+    Ok(())
 }

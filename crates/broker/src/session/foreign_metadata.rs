@@ -1,0 +1,60 @@
+//! The errors for a quorum that this broker must not follow.
+
+use std::path::PathBuf;
+
+use metadata::{ClusterImage, MetadataPosition};
+use protocol::{LineageId, Offset};
+
+/// A quorum whose metadata does not contain what this broker has applied.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{found}, and does not contain offset {} of epoch {}{}, which this broker has applied. The controllers were restored \
+     from a backup, formatted again, or recovered without this broker. Start the right controllers, or stop these and run \
+     `ottla quorum recover`. To follow this quorum instead and risk the records that it does not know, stop this broker and \
+     remove {}",
+    .known.offset, .known.epoch, lineage_text(.known.lineage), list(.files)
+)]
+pub struct ForeignMetadata {
+    /// What the quorum has, as the beginning of a sentence.
+    pub found: String,
+    /// What this broker has applied.
+    pub known: MetadataPosition,
+    /// The files that bind the broker to it.
+    pub files: Vec<PathBuf>,
+}
+
+impl ForeignMetadata {
+    /// The text of [`Self::found`] for a quorum's image.
+    pub(super) fn describe(image: &ClusterImage) -> String {
+        let offset = image.offset.map_or(-1, Offset::get);
+        format!(
+            "the quorum's metadata is at offset {offset}{}",
+            lineage_text(image.lineage_id())
+        )
+    }
+}
+
+/// A quorum that was replaced by a recovery which this broker has accepted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "this broker has accepted a recovery that replaces this quorum. Start the recovered controller, or stop all controllers \
+     and run `ottla quorum recover` again. If the recovered controller was never active and is gone, stop this broker and \
+     remove {}",
+    list(.files)
+)]
+pub struct ReplacedQuorum {
+    /// The files that hold the accepted recovery.
+    pub files: Vec<PathBuf>,
+}
+
+fn lineage_text(lineage: Option<LineageId>) -> String {
+    lineage.map_or_else(
+        || String::from(" in a log without lineage"),
+        |id| format!(" in the log of lineage {id}"),
+    )
+}
+
+fn list(files: &[PathBuf]) -> String {
+    let names: Vec<_> = files.iter().map(|file| file.display().to_string()).collect();
+    names.join(" and ")
+}

@@ -1,0 +1,274 @@
+//! Decides whether a pending recovery may become the cluster's quorum. Pure.
+//!
+//! Anything can happen between the command and the controller's start: the old quorum may return, or the command may be run on
+//! another controller. So the brokers are asked again at the start. Two recoveries cannot both be accepted if the sets of brokers
+//! that they need overlap, or if either can reach a node that has accepted the other.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::{ClusterImage, MetadataPosition};
+use protocol::BrokerId;
+use serde::{Deserialize, Serialize};
+
+use super::Survey;
+
+/// What the command leaves for the controller's first start.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PendingRecovery {
+    /// The cluster's brokers and their internal addresses.
+    pub brokers: BTreeMap<BrokerId, String>,
+    /// The brokers that answered the command. All of them must accept. If there were none, a majority of `brokers` must.
+    pub required: BTreeSet<BrokerId>,
+    /// Brokers whose newer or different metadata the operator has given up.
+    pub excluded: BTreeSet<BrokerId>,
+    /// The other controllers that the command knew of.
+    pub controllers: BTreeSet<(BrokerId, String)>,
+    /// The start offsets of all earlier recoveries that the command saw.
+    pub replaces: BTreeSet<i64>,
+}
+
+/// What a probe found out about a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeState {
+    /// Nothing of this cluster listens at its address.
+    Down,
+    /// It runs, and is paused or still starting.
+    Unresponsive,
+    /// It answered.
+    Up {
+        /// Its last applied entry.
+        position: Option<MetadataPosition>,
+        /// The start offset of a recovery that it has accepted (a broker) or is part of (a controller).
+        recovery: Option<i64>,
+    },
+}
+
+/// Why a recovery is not active yet.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ActivationBlocked {
+    /// Brokers have not answered.
+    #[error(
+        "the recovery waits for brokers to accept it; no response from {}. Start them. If they are lost for good, stop this \
+         controller and run `ottla quorum recover` again while the remaining brokers run",
+        list("broker", .0)
+    )]
+    WaitingForBrokers(Vec<BrokerId>),
+    /// A node runs and does not answer, and the brokers that do are a minority.
+    #[error(
+        "the recovery waits for node {0}, which takes connections and does not respond. Resume or stop that node"
+    )]
+    Unresponsive(BrokerId),
+    /// The recovery would lose entries.
+    #[error(
+        "broker {0} has applied metadata that this recovery lacks, so this controller stays inactive. If the cluster works, \
+         format this controller with --no-initial-controllers and add it with `ottla quorum add`. Otherwise stop all \
+         controllers and run `ottla quorum recover` again"
+    )]
+    NewerMetadata(BrokerId),
+    /// The command was run on another controller too.
+    #[error(
+        "node {0} belongs to another recovery, so this controller stays inactive. If the cluster works, format this controller \
+         with --no-initial-controllers and add it with `ottla quorum add`. Otherwise stop all controllers and run \
+         `ottla quorum recover` again, on one of them"
+    )]
+    OtherRecovery(BrokerId),
+}
+
+fn list(role: &str, ids: &[BrokerId]) -> String {
+    let names: Vec<String> = ids.iter().map(|id| format!("{role} {id}")).collect();
+    names.join(", ")
+}
+
+impl PendingRecovery {
+    pub(super) fn new(
+        survey: &Survey,
+        own: BrokerId,
+        base: &ClusterImage,
+        excluded: BTreeSet<BrokerId>,
+    ) -> Self {
+        // The broker of a combined node starts together with this controller.
+        let running = survey
+            .answered()
+            .filter(|(id, applied)| applied.is_running || *id == own);
+        let required: BTreeSet<BrokerId> = running
+            .map(|(id, _)| id)
+            .filter(|id| !excluded.contains(id))
+            .collect();
+        let brokers = survey
+            .brokers
+            .iter()
+            .filter(|(id, _)| base.brokers.contains_key(*id) || required.contains(id));
+        let recoveries = survey
+            .images()
+            .flat_map(|image| &image.recoveries)
+            .map(|recovery| recovery.start);
+        let accepted = survey
+            .answered()
+            .filter_map(|(_, applied)| applied.accepted_recovery);
+        Self {
+            brokers: brokers
+                .map(|(id, report)| (*id, report.address.clone()))
+                .collect(),
+            required,
+            excluded,
+            controllers: survey.controllers.clone(),
+            replaces: recoveries.chain(accepted).map(protocol::Offset::get).collect(),
+        }
+    }
+
+    /// The brokers to ask for their acceptance, in the order in which every recovery asks them. `image` is the recovered one.
+    pub fn brokers_to_ask(
+        &self,
+        image: &ClusterImage,
+        brokers: &BTreeMap<BrokerId, NodeState>,
+        controllers: &[(BrokerId, NodeState)],
+    ) -> Result<BTreeSet<BrokerId>, ActivationBlocked> {
+        let own = image.recoveries.last().map(|recovery| recovery.start.get());
+        let nodes = || {
+            brokers
+                .iter()
+                .map(|(id, state)| (*id, *state))
+                .chain(controllers.iter().copied())
+        };
+        for (id, state) in nodes() {
+            if let NodeState::Up {
+                recovery: Some(other),
+                ..
+            } = state
+                && Some(other) != own
+                && !self.replaces.contains(&other)
+            {
+                return Err(ActivationBlocked::OtherRecovery(id));
+            }
+        }
+        let mut ready = BTreeSet::new();
+        for (&id, state) in brokers {
+            let NodeState::Up { position, .. } = state else {
+                continue;
+            };
+            if position.is_none_or(|position| position.is_in_log_of(image)) {
+                ready.insert(id);
+            } else if !self.excluded.contains(&id) {
+                return Err(ActivationBlocked::NewerMetadata(id));
+            }
+        }
+        self.check_accepted(&ready)?;
+        // Without a majority, only the other nodes' absence rules out a second recovery. A paused node is not absent.
+        match nodes().find(|(_, state)| *state == NodeState::Unresponsive) {
+            Some((id, _)) if !self.is_majority(&ready) => Err(ActivationBlocked::Unresponsive(id)),
+            _ => Ok(ready),
+        }
+    }
+
+    /// Whether the acceptance of these brokers is enough.
+    pub fn check_accepted(&self, accepted: &BTreeSet<BrokerId>) -> Result<(), ActivationBlocked> {
+        let missing: Vec<BrokerId> = if !self.required.is_empty() {
+            self.required.difference(accepted).copied().collect()
+        } else if self.is_majority(accepted) {
+            Vec::new()
+        } else {
+            self.brokers
+                .keys()
+                .filter(|id| !accepted.contains(id))
+                .copied()
+                .collect()
+        };
+        if missing.is_empty() {
+            Ok(())
+        } else {
+            Err(ActivationBlocked::WaitingForBrokers(missing))
+        }
+    }
+
+    fn is_majority(&self, brokers: &BTreeSet<BrokerId>) -> bool {
+        brokers.len() > self.brokers.len() / 2
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::{Recovery, recovered_image};
+    use protocol::{LeaderEpoch, Offset};
+
+    use super::ActivationBlocked::{NewerMetadata, OtherRecovery, WaitingForBrokers};
+    use super::NodeState::{Down, Unresponsive};
+    use super::*;
+
+    const BASE: i64 = 40;
+
+    fn up(offset: i64, recovery: Option<i64>) -> NodeState {
+        let position = Some(MetadataPosition {
+            lineage: None,
+            epoch: LeaderEpoch(1),
+            offset: Offset(offset),
+        });
+        NodeState::Up { position, recovery }
+    }
+
+    fn pending(required: &[i32]) -> PendingRecovery {
+        PendingRecovery {
+            brokers: (1..=3).map(|id| (BrokerId(id), String::new())).collect(),
+            required: required.iter().copied().map(BrokerId).collect(),
+            replaces: BTreeSet::from([500]),
+            ..PendingRecovery::default()
+        }
+    }
+
+    fn ask(
+        pending: &PendingRecovery,
+        brokers: [NodeState; 3],
+        controller: NodeState,
+    ) -> Result<usize, ActivationBlocked> {
+        let recovery = Recovery {
+            base: Offset(BASE),
+            base_epoch: LeaderEpoch(1),
+            start: Offset(1_000),
+            time_ms: 1,
+        };
+        let image = recovered_image(&ClusterImage::default(), recovery, LeaderEpoch(9)).unwrap();
+        let brokers = (1..).map(BrokerId).zip(brokers).collect();
+        let asked = pending.brokers_to_ask(&image, &brokers, &[(BrokerId(102), controller)]);
+        asked.map(|asked| asked.len())
+    }
+
+    #[test]
+    fn every_broker_that_answered_the_command_is_needed_or_else_a_majority() {
+        let fits = up(BASE, None);
+        let waits_for = |ids: &[i32]| Err(WaitingForBrokers(ids.iter().copied().map(BrokerId).collect()));
+        assert_eq!(
+            ask(&pending(&[1, 2, 3]), [fits, fits, Down], Down),
+            waits_for(&[3])
+        );
+        assert_eq!(ask(&pending(&[]), [fits, Down, Down], Down), waits_for(&[2, 3]));
+        assert_eq!(ask(&pending(&[]), [fits, fits, Unresponsive], Down), Ok(2));
+        assert_eq!(ask(&pending(&[1]), [fits, Down, Down], Down), Ok(1));
+        let paused = Err(ActivationBlocked::Unresponsive(BrokerId(102)));
+        assert_eq!(ask(&pending(&[1]), [fits, Down, Down], Unresponsive), paused);
+    }
+
+    #[test]
+    fn newer_metadata_blocks_unless_the_operator_gave_it_up() {
+        let brokers = [up(BASE, None), up(BASE - 5, None), up(BASE + 1, None)];
+        let mut pending = pending(&[1, 2]);
+        assert_eq!(ask(&pending, brokers, Down), Err(NewerMetadata(BrokerId(3))));
+        pending.excluded.insert(BrokerId(3));
+        assert_eq!(ask(&pending, brokers, Down), Ok(2));
+    }
+
+    #[test]
+    fn a_recovery_that_the_command_did_not_see_blocks() {
+        let (pending, fits) = (pending(&[1]), up(BASE, None));
+        assert_eq!(
+            ask(&pending, [up(BASE, Some(500)), up(BASE, Some(1_000)), fits], Down),
+            Ok(3)
+        );
+        assert_eq!(
+            ask(&pending, [fits, up(BASE, Some(700)), fits], Down),
+            Err(OtherRecovery(BrokerId(2)))
+        );
+        assert_eq!(
+            ask(&pending, [fits; 3], up(701, Some(700))),
+            Err(OtherRecovery(BrokerId(102)))
+        );
+    }
+}

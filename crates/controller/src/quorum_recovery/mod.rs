@@ -1,0 +1,250 @@
+//! `ottla quorum recover`: a cluster that has lost most or all of its controllers continues with one.
+//!
+//! 1. The command collects the metadata of every node that it can find (`survey`), and picks the newest ([`selection`]).
+//! 2. It writes a new log with this controller as the only voter. The recovery is then *pending*.
+//! 3. At its start, the controller asks the brokers to accept the recovery ([`activation`]). It holds no election before they
+//!    have. A broker accepts one recovery, and only if it loses none of the broker's metadata.
+//! 4. Controllers of older quorums learn of the recovery from any node, and stop for good (`supersession`).
+
+pub mod activation;
+mod activator;
+mod peers;
+pub mod selection;
+mod service;
+mod supersession;
+mod survey;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use metadata::{ClusterImage, MetadataPosition};
+use protocol::hello::LocalNode;
+use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
+use storage::meta_properties::{self, MetaProperties, MetaPropertiesError};
+use transport::Dialer;
+
+use self::activation::PendingRecovery;
+pub(crate) use self::activator::Activator;
+use self::peers::Peers;
+use self::selection::{Base, ControllerMetadata, SelectionError, select_base};
+pub(crate) use self::service::AppliedMetadataService;
+pub(crate) use self::supersession::SupersessionWatch;
+pub use self::survey::{BrokerMetadata, BrokerReport, KnownNodes, RunningController, Survey};
+use crate::raft::{NewLog, RecoveryError, StoppedLog};
+use crate::removal;
+
+/// The controller that becomes the new quorum.
+#[derive(Clone, Debug)]
+pub struct SurvivorConfig {
+    /// Its `node.id`.
+    pub node_id: BrokerId,
+    /// The directory of its metadata log. It may be empty or missing.
+    pub log_dir: PathBuf,
+    /// `host:port` where others reach it.
+    pub address: String,
+    /// `controller.quorum.voters`.
+    pub voters: Vec<(BrokerId, String)>,
+    /// Connects to other nodes.
+    pub dialer: Dialer,
+}
+
+/// A stopped controller, with whatever is left of its directory.
+pub struct Survivor {
+    config: SurvivorConfig,
+    properties: Option<MetaProperties>,
+    log: Option<StoppedLog>,
+}
+
+impl std::fmt::Debug for Survivor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Survivor")
+            .field("config", &self.config)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Why the quorum cannot be recovered on this controller.
+#[derive(Debug, thiserror::Error)]
+pub enum SurvivorError {
+    /// The directory belongs to another node, or its identity cannot be read or written.
+    #[error(transparent)]
+    Identity(#[from] MetaPropertiesError),
+    /// Its log cannot be opened or replaced.
+    #[error(transparent)]
+    Log(#[from] RecoveryError),
+    /// No metadata can be chosen.
+    #[error(transparent)]
+    Selection(#[from] SelectionError),
+    /// The old quorum may still work.
+    #[error(
+        "the quorum may still work: {}. If most controllers are lost for good, stop the remaining ones and run the command again",
+        .0.iter().map(|(id, address)| format!("controller {id} answers at {address}")).collect::<Vec<_>>().join(", ")
+    )]
+    QuorumRuns(Vec<(BrokerId, String)>),
+    /// The newest metadata is not of the cluster that the directory is formatted for.
+    #[error(
+        "the newest metadata belongs to cluster {found}, and {} is formatted for cluster {formatted}. Move that directory away \
+         and run the command again",
+        .log_dir.display()
+    )]
+    OtherCluster {
+        /// The controller's directory.
+        log_dir: PathBuf,
+        /// The cluster of the metadata.
+        found: ClusterId,
+        /// The cluster of the directory.
+        formatted: ClusterId,
+    },
+    /// Neither the metadata nor the directory names a cluster.
+    #[error(
+        "the metadata names no cluster. Run `ottla format --cluster-id ID` for this controller, then run the command again"
+    )]
+    NoClusterId,
+}
+
+/// A recovery that is decided, and waits for the operator's confirmation.
+#[derive(Clone, Debug)]
+pub struct RecoveryPlan {
+    /// The metadata that the cluster continues with.
+    pub base: Base,
+    /// Brokers that have applied entries which are not in `base`. They will reject the new quorum.
+    pub excluded: BTreeSet<BrokerId>,
+    cluster_id: ClusterId,
+}
+
+impl Survivor {
+    /// Opens the directory of a controller that does not run.
+    pub async fn open(config: SurvivorConfig) -> Result<Self, SurvivorError> {
+        let properties = meta_properties::load(&config.log_dir)?;
+        if let Some(properties) = &properties {
+            properties.verify(&config.log_dir, None, config.node_id)?;
+        }
+        let log = StoppedLog::open(&config.log_dir).await?;
+        Ok(Self {
+            config,
+            properties,
+            log,
+        })
+    }
+
+    /// Whether the controller has a metadata log, which is locked as long as this value lives.
+    pub fn has_log(&self) -> bool {
+        self.log.is_some()
+    }
+
+    fn cluster_id(&self) -> Option<&ClusterId> {
+        self.properties.as_ref()?.cluster_id.as_ref()
+    }
+
+    /// Asks every node that `known`, the configuration, this controller's log or any node's metadata names.
+    pub async fn survey(&self, mut known: KnownNodes) -> Survey {
+        let own = self.config.node_id;
+        if let Some(log) = &self.log {
+            known.add_log(own, log);
+        }
+        known.controllers.extend(self.config.voters.iter().cloned());
+        let local = LocalNode {
+            cluster_id: self.cluster_id(),
+            node_id: own,
+            directory_id: self
+                .properties
+                .as_ref()
+                .map_or(DirectoryId::ZERO, |found| found.directory_id),
+            incarnation: IncarnationId::random(),
+        };
+        let peers = Peers::new(self.config.dialer.clone(), local.hello(None));
+        Survey::take(&peers, own, known).await
+    }
+
+    /// Chooses the metadata to continue with. `from_broker` decides between brokers that have followed different quorums.
+    pub fn plan(
+        &self,
+        survey: &Survey,
+        from_broker: Option<BrokerId>,
+    ) -> Result<RecoveryPlan, SurvivorError> {
+        let brokers = survey.broker_images();
+        let newest = selection::newest_broker(&brokers, from_broker)?;
+        let running = survey.usable_quorum(self.config.node_id, newest.map(|(_, image)| &**image));
+        if !running.is_empty() {
+            return Err(SurvivorError::QuorumRuns(running));
+        }
+        let controllers: Vec<ControllerMetadata> = survey.controller_metadata();
+        let base = select_base(&brokers, &controllers, from_broker)?;
+        let cluster_id = match (base.image.cluster_id.as_ref(), self.cluster_id()) {
+            (Some(found), Some(formatted)) if found != formatted => {
+                return Err(SurvivorError::OtherCluster {
+                    log_dir: self.config.log_dir.clone(),
+                    found: found.clone(),
+                    formatted: formatted.clone(),
+                });
+            }
+            (found, formatted) => found.or(formatted).ok_or(SurvivorError::NoClusterId)?.clone(),
+        };
+        let is_excluded = |applied: &BrokerMetadata| {
+            applied.position.is_some_and(|at| !at.is_in_log_of(&base.image))
+                || applied
+                    .image
+                    .as_ref()
+                    .is_some_and(|image| !base.image.continues(image))
+        };
+        let excluded = survey.answered().filter(|(_, applied)| is_excluded(applied));
+        Ok(RecoveryPlan {
+            excluded: excluded.map(|(id, _)| id).collect(),
+            base,
+            cluster_id,
+        })
+    }
+
+    /// Makes this controller the only voter of a new log. Returns where its earlier log is kept, if it had one.
+    pub async fn recover(
+        self,
+        survey: &Survey,
+        plan: RecoveryPlan,
+    ) -> Result<Option<PathBuf>, SurvivorError> {
+        let SurvivorConfig {
+            node_id,
+            log_dir,
+            address,
+            ..
+        } = self.config;
+        let directory_id = format(&log_dir, self.properties, node_id, plan.cluster_id)?;
+        let images: Vec<Arc<ClusterImage>> = survey.images().cloned().collect();
+        let applied = survey.answered().filter_map(|(_, applied)| applied.position);
+        let new = NewLog {
+            node_id,
+            directory_id,
+            address,
+            positions: applied
+                .chain(images.iter().filter_map(|image| MetadataPosition::of(image)))
+                .collect(),
+            earlier: images
+                .iter()
+                .flat_map(|image| image.recoveries.iter().copied())
+                .collect(),
+            pending: PendingRecovery::new(survey, node_id, &plan.base.image, plan.excluded),
+            base: plan.base.image,
+        };
+        let kept = new.write(&log_dir, self.log).await?;
+        removal::remember(&log_dir, None).map_err(RecoveryError::from)?;
+        Ok(kept)
+    }
+}
+
+/// Gives the directory its identity if it has none. Returns the directory's id.
+fn format(
+    log_dir: &Path,
+    found: Option<MetaProperties>,
+    node_id: BrokerId,
+    cluster_id: ClusterId,
+) -> Result<DirectoryId, SurvivorError> {
+    if let Some(found) = found.as_ref().filter(|found| found.cluster_id.is_some()) {
+        return Ok(found.directory_id);
+    }
+    std::fs::create_dir_all(log_dir).map_err(RecoveryError::from)?;
+    // If the command is interrupted after this, the blank controller must not found an empty quorum.
+    crate::join_only(log_dir).map_err(RecoveryError::from)?;
+    let directory_id = found.map_or_else(DirectoryId::random, |found| found.directory_id);
+    meta_properties::format(log_dir, Some(&cluster_id), node_id, directory_id)?;
+    Ok(directory_id)
+}

@@ -1,0 +1,143 @@
+//! The calls that a recovery makes to other nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::{ClusterImage, SnapshotReader};
+use protocol::grpc::v1::applied_metadata_client::AppliedMetadataClient;
+use protocol::grpc::v1::node_client::NodeClient;
+use protocol::grpc::v1::{
+    AcceptRecoveryRequest, AppliedMetadataRequest, InternalHello, ProbeReply, ProbeRequest,
+};
+use protocol::{BrokerId, Offset};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tonic::Status;
+use tonic::transport::Channel;
+use transport::Dialer;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of a call that transfers a whole image, or waits for a disk.
+const SLOW_CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The largest snapshot chunk.
+const MAX_MESSAGE: usize = 16 << 20;
+/// How many nodes are called at the same time.
+pub(super) const CONCURRENT_CALLS: usize = 32;
+
+/// Calls other nodes in the name of one controller.
+#[derive(Debug)]
+pub(super) struct Peers {
+    dialer: Dialer,
+    hello: InternalHello,
+}
+
+impl Peers {
+    pub(super) fn new(dialer: Dialer, hello: InternalHello) -> Self {
+        Self { dialer, hello }
+    }
+
+    fn hello(&self, expected: Option<BrokerId>) -> InternalHello {
+        InternalHello {
+            expected_node_id: expected.map_or(-1, BrokerId::get),
+            ..self.hello.clone()
+        }
+    }
+
+    async fn connect(&self, address: &str) -> Result<Channel, Status> {
+        let endpoint = Dialer::endpoint(address)
+            .map_err(|error| Status::invalid_argument(format!("{address:?} is not host:port: {error}")))?;
+        let connected = self
+            .dialer
+            .connect(&endpoint.connect_timeout(CONNECT_TIMEOUT))
+            .await;
+        connected.map_err(|error| {
+            let causes =
+                std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
+            Status::unavailable(causes.last().map(ToString::to_string).unwrap_or_default())
+        })
+    }
+
+    /// Asks who listens at `address`.
+    pub(super) async fn probe(
+        &self,
+        expected: Option<BrokerId>,
+        address: &str,
+        limit: Duration,
+    ) -> Result<ProbeReply, Status> {
+        bounded(limit, async {
+            let request = ProbeRequest {
+                hello: Some(self.hello(expected)),
+            };
+            let mut client = NodeClient::new(self.connect(address).await?);
+            Ok(client.probe(request).await?.into_inner())
+        })
+        .await
+    }
+
+    /// Whether the port takes connections. If it does and a probe times out, the process is paused or overloaded.
+    pub(super) async fn is_listening(address: &str) -> bool {
+        matches!(
+            timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await,
+            Ok(Ok(_))
+        )
+    }
+
+    /// Reads the metadata that a node has applied.
+    pub(super) async fn read_image(
+        &self,
+        node: BrokerId,
+        address: &str,
+    ) -> Result<Arc<ClusterImage>, Status> {
+        bounded(SLOW_CALL_TIMEOUT, async {
+            let request = AppliedMetadataRequest {
+                hello: Some(self.hello(Some(node))),
+            };
+            let client = AppliedMetadataClient::new(self.connect(address).await?);
+            let mut chunks = client
+                .max_decoding_message_size(MAX_MESSAGE)
+                .read(request)
+                .await?
+                .into_inner();
+            let damaged = |error: metadata::SnapshotError| Status::data_loss(error.to_string());
+            let mut reader: Option<SnapshotReader> = None;
+            while let Some(chunk) = chunks.message().await? {
+                if let Some(header) = &chunk.header {
+                    reader = Some(SnapshotReader::new(header).map_err(damaged)?);
+                }
+                if let (Some(reader), Some(entry)) = (&mut reader, &chunk.entry) {
+                    reader.entry(entry).map_err(damaged)?;
+                }
+                if let Some(reader) = reader.take_if(|_| chunk.last) {
+                    return Ok(Arc::new(reader.finish()));
+                }
+            }
+            Err(Status::data_loss("its metadata was cut off"))
+        })
+        .await
+    }
+
+    /// Asks a broker to accept a recovery. False: it has accepted another one.
+    pub(super) async fn accept_recovery(
+        &self,
+        broker: BrokerId,
+        address: &str,
+        recovery: Offset,
+        replaces: impl Iterator<Item = i64>,
+    ) -> Result<bool, Status> {
+        let request = AcceptRecoveryRequest {
+            hello: Some(self.hello(Some(broker))),
+            recovery: recovery.get(),
+            replaces: replaces.collect(),
+        };
+        bounded(SLOW_CALL_TIMEOUT, async {
+            let mut client = AppliedMetadataClient::new(self.connect(address).await?);
+            Ok(client.accept_recovery(request).await?.into_inner().accepted)
+        })
+        .await
+    }
+}
+
+async fn bounded<T>(limit: Duration, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    let timed_out = |_| Err(Status::deadline_exceeded("the request timed out"));
+    timeout(limit, call).await.unwrap_or_else(timed_out)
+}

@@ -1,0 +1,220 @@
+//! Chooses the metadata that a recovered quorum continues with. Pure.
+//!
+//! Brokers come first: they apply only committed entries, and acknowledgements rest on what they applied. A controller's log is
+//! used only if it continues the newest broker's metadata. Its offset and epoch alone prove nothing, because a controller that was
+//! restored from a backup or formatted again keeps raising both.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use metadata::ClusterImage;
+use protocol::{BrokerId, ClaimId, LeaderEpoch, Offset};
+
+/// The node whose metadata is used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A broker.
+    Broker(BrokerId),
+    /// A controller.
+    Controller(BrokerId),
+}
+
+/// The chosen metadata.
+#[derive(Clone, Debug)]
+pub struct Base {
+    /// Where it comes from.
+    pub source: Source,
+    /// The metadata.
+    pub image: Arc<ClusterImage>,
+}
+
+/// What one controller has.
+#[derive(Clone, Debug)]
+pub struct ControllerMetadata {
+    /// The controller.
+    pub id: BrokerId,
+    /// The result of its whole log.
+    pub image: Arc<ClusterImage>,
+    /// The epoch and claim in effect from each offset on, as far back as its log reaches. Empty if the log was not read.
+    pub claims: BTreeMap<Offset, (LeaderEpoch, ClaimId)>,
+}
+
+impl ControllerMetadata {
+    /// Whether this log contains everything in `applied`.
+    pub fn continues(&self, applied: &ClusterImage) -> bool {
+        let logged = applied
+            .offset
+            .and_then(|offset| self.claims.range(..=offset).next_back());
+        logged.is_none_or(|(_, logged)| *logged == (applied.epoch, applied.claim))
+            && self.image.continues(applied)
+    }
+
+    /// Raft's order of logs. A recovery that was never active has added nothing, and counts as the entry that it was made from.
+    fn rank(&self) -> (LeaderEpoch, Option<Offset>) {
+        let mut rank = (self.image.epoch, self.image.offset);
+        for recovery in self.image.recoveries.iter().rev() {
+            if rank.1 == Some(recovery.start) {
+                rank = (recovery.base_epoch, Some(recovery.base));
+            }
+        }
+        rank
+    }
+}
+
+/// Why no metadata can be chosen.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SelectionError {
+    /// Nobody has any.
+    #[error(
+        "no metadata was found on this controller or on any broker. Start the brokers and run the command again. If they look \
+         for controllers at other addresses, name one with --broker HOST:PORT, or read a stopped node's disk with --log-dir DIR"
+    )]
+    NoMetadata,
+    /// Neither of two brokers has everything that the other has.
+    #[error(
+        "brokers {0} and {1} have followed different quorums, and each has metadata that the other lacks. Choose one with \
+         --from-broker {0} or --from-broker {1}. The other broker keeps its data and rejects the new quorum"
+    )]
+    Diverged(BrokerId, BrokerId),
+    /// The broker that the operator chose has none.
+    #[error(
+        "--from-broker {0}: that broker did not answer, or has no metadata. Start it, or choose another one"
+    )]
+    UnknownBroker(BrokerId),
+}
+
+/// The broker image that continues all others or, with `from_broker`, the newest that continues that broker's.
+pub fn newest_broker(
+    brokers: &BTreeMap<BrokerId, Arc<ClusterImage>>,
+    from_broker: Option<BrokerId>,
+) -> Result<Option<(BrokerId, &Arc<ClusterImage>)>, SelectionError> {
+    let chosen = from_broker.map(|id| brokers.get(&id).ok_or(SelectionError::UnknownBroker(id)));
+    let chosen = chosen.transpose()?;
+    let candidates = brokers
+        .iter()
+        .filter(|(_, image)| chosen.is_none_or(|chosen| image.continues(chosen)));
+    let Some((&newest, image)) = candidates.clone().max_by_key(|(_, image)| image.offset) else {
+        return Ok(None);
+    };
+    match { candidates }.find(|(_, other)| !image.continues(other)) {
+        Some((&other, _)) => Err(SelectionError::Diverged(newest, other)),
+        None => Ok(Some((newest, image))),
+    }
+}
+
+/// The newest metadata that loses nothing which the brokers have applied.
+pub fn select_base(
+    brokers: &BTreeMap<BrokerId, Arc<ClusterImage>>,
+    controllers: &[ControllerMetadata],
+    from_broker: Option<BrokerId>,
+) -> Result<Base, SelectionError> {
+    let broker = newest_broker(brokers, from_broker)?;
+    let controller = controllers
+        .iter()
+        .filter(|log| log.image.offset.is_some() && broker.is_none_or(|(_, applied)| log.continues(applied)))
+        .max_by_key(|log| log.rank());
+    let controller = controller.map(|log| (Source::Controller(log.id), &log.image));
+    let (source, image) = controller
+        .or_else(|| broker.map(|(id, image)| (Source::Broker(id), image)))
+        .ok_or(SelectionError::NoMetadata)?;
+    Ok(Base {
+        source,
+        image: Arc::clone(image),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::{Lineage, Recovery, recovered_image};
+    use protocol::LineageId;
+
+    use super::*;
+
+    fn at(epoch: i32, offset: i64) -> ClusterImage {
+        ClusterImage::default()
+            .apply(Offset(offset), LeaderEpoch(epoch), None)
+            .unwrap()
+    }
+
+    fn recovered(base: &ClusterImage) -> ClusterImage {
+        let recovery = Recovery {
+            base: base.offset.unwrap(),
+            base_epoch: base.epoch,
+            start: Offset(1 << 40),
+            time_ms: 1,
+        };
+        recovered_image(base, recovery, LeaderEpoch(1 << 20)).unwrap()
+    }
+
+    fn log(id: i32, image: ClusterImage) -> ControllerMetadata {
+        ControllerMetadata {
+            id: BrokerId(id),
+            image: Arc::new(image),
+            claims: BTreeMap::new(),
+        }
+    }
+
+    fn select(
+        brokers: &[ClusterImage],
+        logs: &[ControllerMetadata],
+        from: Option<i32>,
+    ) -> Result<Source, SelectionError> {
+        let brokers = (1..).map(BrokerId).zip(brokers.iter().cloned().map(Arc::new));
+        select_base(&brokers.collect(), logs, from.map(BrokerId)).map(|base| base.source)
+    }
+
+    const BROKER_2: Result<Source, SelectionError> = Ok(Source::Broker(BrokerId(2)));
+    const CONTROLLER_102: Result<Source, SelectionError> = Ok(Source::Controller(BrokerId(102)));
+
+    #[test]
+    fn the_newest_node_is_chosen() {
+        let brokers = [at(3, 40), at(4, 50)];
+        assert_eq!(select(&[], &[], None), Err(SelectionError::NoMetadata));
+        assert_eq!(select(&brokers, &[], None), BROKER_2);
+        assert_eq!(select(&brokers, &[log(101, at(3, 90))], None), BROKER_2);
+        let logs = [log(101, at(4, 50)), log(102, at(4, 51))];
+        assert_eq!(select(&brokers, &logs, None), CONTROLLER_102);
+    }
+
+    #[test]
+    fn a_restored_or_reformatted_controller_never_outranks_a_broker() {
+        let brokers = [at(3, 40), at(4, 50)];
+        assert_eq!(select(&brokers, &[log(101, at(9, 45))], None), BROKER_2);
+
+        let mut grown = log(101, at(4, 70));
+        grown
+            .claims
+            .insert(Offset(42), (LeaderEpoch(4), ClaimId::random()));
+        assert_eq!(select(&brokers, &[grown], None), BROKER_2);
+
+        let mut reformatted = at(9, 900);
+        reformatted.lineage = Some(Lineage {
+            id: LineageId::random(),
+            since: Offset(1),
+        });
+        assert_eq!(select(&brokers, &[log(101, reformatted)], None), BROKER_2);
+    }
+
+    #[test]
+    fn a_recovery_that_was_never_active_counts_as_its_base() {
+        let unused = || log(101, recovered(&at(3, 40)));
+        assert_eq!(select(&[at(3, 40), at(4, 50)], &[unused()], None), BROKER_2);
+        assert_eq!(
+            select(&[], &[unused(), log(102, at(3, 41))], None),
+            CONTROLLER_102
+        );
+    }
+
+    #[test]
+    fn the_operator_chooses_between_diverged_brokers() {
+        let brokers = [recovered(&at(3, 40)), at(4, 50), at(3, 30)];
+        let diverged = Err(SelectionError::Diverged(BrokerId(1), BrokerId(2)));
+        assert_eq!(select(&brokers, &[], None), diverged);
+        assert_eq!(select(&brokers, &[], Some(3)), diverged, "both continue broker 3");
+        assert_eq!(select(&brokers, &[], Some(2)), BROKER_2);
+        assert_eq!(
+            select(&brokers, &[], Some(7)),
+            Err(SelectionError::UnknownBroker(BrokerId(7)))
+        );
+    }
+}

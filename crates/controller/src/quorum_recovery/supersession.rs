@@ -1,0 +1,166 @@
+//! Finds out whether a recovery has replaced this controller's quorum.
+//!
+//! The voters cannot tell each other if they all return together, and a sole voter has nobody to ask. So brokers and former
+//! voters are asked too. What was learned is kept in a file, for a later start at which none of them answers.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use futures::future::join_all;
+use metadata::{ClusterImage, MetadataPosition, Recovery};
+use parking_lot::Mutex;
+use prost::Message;
+use protocol::BrokerId;
+use protocol::grpc::v1::MetadataStatus;
+
+use super::peers::Peers;
+use crate::identity::NodeIdentity;
+
+/// Holds the `MetadataStatus` of a node that follows the newer quorum.
+const FILE_NAME: &str = "superseded-by";
+/// How many brokers are asked in one round.
+const BROKERS_PER_ROUND: usize = 16;
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Whether a node that reports `status` follows a recovery which replaces the quorum of `image`.
+fn supersedes(status: &MetadataStatus, image: &ClusterImage) -> bool {
+    let (Some(position), Some(theirs)) = (MetadataPosition::from_status(status), &status.recovery) else {
+        return false;
+    };
+    let theirs = Recovery::from(theirs);
+    // A quorum that was founded again on purpose is not replaced by the one before it.
+    let same_log = image.lineage.is_none() || image.lineage_id() == position.lineage;
+    same_log
+        && match image.recoveries.last() {
+            Some(own) => !image.recoveries.contains(&theirs) && theirs.is_later_than(own),
+            // At or beyond its start, this log is that recovery's, and an older version has dropped the record of it.
+            None => image.offset < Some(theirs.start),
+        }
+}
+
+/// Watches for a recovery that replaces this controller's quorum.
+#[derive(Debug)]
+pub(crate) struct SupersessionWatch {
+    file: PathBuf,
+    peers: Peers,
+    evidence: Mutex<Option<MetadataStatus>>,
+    /// Where the next round continues in the list of brokers.
+    next_broker: AtomicUsize,
+}
+
+impl SupersessionWatch {
+    /// Reads what an earlier run learned about the log in `directory`. Blocking.
+    pub(crate) fn load(directory: &Path, identity: &NodeIdentity) -> io::Result<Self> {
+        let file = directory.join(FILE_NAME);
+        let evidence =
+            storage::read_if_present(&file)?.and_then(|bytes| MetadataStatus::decode(&bytes[..]).ok());
+        Ok(Self {
+            file,
+            peers: Peers::new(identity.dialer.clone(), identity.hello(None)),
+            evidence: Mutex::new(evidence),
+            next_broker: AtomicUsize::new(0),
+        })
+    }
+
+    /// Whether the quorum of `image` is known to be replaced. That ends when the new quorum adds this controller.
+    pub(crate) fn is_superseded(&self, image: &ClusterImage) -> bool {
+        self.evidence
+            .lock()
+            .as_ref()
+            .is_some_and(|status| supersedes(status, image))
+    }
+
+    /// Asks `controllers` and some of `brokers`. Successive rounds go through all brokers.
+    pub(crate) async fn ask(
+        &self,
+        image: &ClusterImage,
+        controllers: Vec<(BrokerId, String)>,
+        brokers: Vec<(BrokerId, String)>,
+    ) {
+        let first = self.next_broker.fetch_add(BROKERS_PER_ROUND, Ordering::Relaxed) % brokers.len().max(1);
+        let brokers = brokers
+            .iter()
+            .cycle()
+            .skip(first)
+            .take(brokers.len().min(BROKERS_PER_ROUND));
+        let nodes: Vec<&(BrokerId, String)> = controllers.iter().chain(brokers).collect();
+        let mut probes = Vec::new();
+        for (id, address) in nodes {
+            probes.push(self.peers.probe(Some(*id), address, PROBE_TIMEOUT));
+        }
+        for reply in join_all(probes).await.into_iter().flatten() {
+            self.on_status(image, reply.metadata).await;
+        }
+    }
+
+    /// Takes a node's report into account.
+    pub(crate) async fn on_status(&self, image: &ClusterImage, status: Option<MetadataStatus>) {
+        let Some(status) = status.filter(|status| supersedes(status, image) && !self.is_superseded(image))
+        else {
+            return;
+        };
+        let (file, bytes) = (self.file.clone(), status.encode_to_vec());
+        *self.evidence.lock() = Some(status);
+        let written = tokio::task::spawn_blocking(move || storage::write_atomically(&file, &bytes)).await;
+        if let Err(error) = written.unwrap_or_else(|error| Err(error.into())) {
+            tracing::error!(file = %self.file.display(), %error, "the recovery that replaces this quorum could not be stored");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::{Lineage, recovered_image};
+    use protocol::{LeaderEpoch, LineageId, Offset};
+
+    use super::*;
+
+    fn recovered(base: &ClusterImage, start: i64, time_ms: i64) -> ClusterImage {
+        let recovery = Recovery {
+            base: base.offset.unwrap(),
+            base_epoch: base.epoch,
+            start: Offset(start),
+            time_ms,
+        };
+        recovered_image(base, recovery, LeaderEpoch(9)).unwrap()
+    }
+
+    fn replaces(theirs: &ClusterImage, own: &ClusterImage) -> bool {
+        let status = MetadataPosition::of(theirs)
+            .unwrap()
+            .to_status(theirs.recoveries.last());
+        supersedes(&status, own)
+    }
+
+    #[test]
+    fn of_two_quorums_exactly_the_older_one_stops() {
+        let original = ClusterImage::default()
+            .apply(Offset(40), LeaderEpoch(1), None)
+            .unwrap();
+        let first = recovered(&original, 2_000, 10);
+        let competitor = recovered(&original, 1_000, 20);
+        let successor = recovered(&first, 3_000, 30);
+        let oldest_first = [&original, &first, &competitor, &successor];
+        for (own, own_image) in oldest_first.iter().enumerate() {
+            for (theirs, their_image) in oldest_first.iter().enumerate() {
+                assert_eq!(
+                    replaces(their_image, own_image),
+                    theirs > own,
+                    "{theirs} against {own}"
+                );
+            }
+        }
+
+        let mut without_history = first.clone();
+        without_history.recoveries.clear();
+        assert!(!replaces(&first, &without_history));
+        let mut founded_again = original;
+        founded_again.lineage = Some(Lineage {
+            id: LineageId::random(),
+            since: Offset(1),
+        });
+        assert!(!replaces(&first, &founded_again));
+    }
+}

@@ -1,0 +1,306 @@
+//! Collects the metadata of every node that can be found. Each image that is read may name further brokers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use metadata::{ClusterImage, MetadataPosition};
+use protocol::grpc::v1::{ProbeReply, QuorumStanding};
+use protocol::{BrokerId, Offset};
+
+use super::peers::{CONCURRENT_CALLS, Peers};
+use super::selection::ControllerMetadata;
+use crate::raft::{RecoveryError, StoppedLog};
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What is known before any node is asked.
+#[derive(Clone, Debug, Default)]
+pub struct KnownNodes {
+    /// Internal addresses of brokers, with their ids where those are known.
+    pub brokers: BTreeSet<(Option<BrokerId>, String)>,
+    /// Metadata that was read from the disks of stopped brokers.
+    pub stored: Vec<(BrokerId, Arc<ClusterImage>)>,
+    pub(super) controllers: BTreeSet<(BrokerId, String)>,
+    logs: Vec<ControllerMetadata>,
+}
+
+impl KnownNodes {
+    /// Reads the metadata log of another stopped controller. Returns whether the directory has one.
+    pub async fn read_log(&mut self, controller: BrokerId, log_dir: &Path) -> Result<bool, RecoveryError> {
+        let Some(log) = StoppedLog::open(log_dir).await? else {
+            return Ok(false);
+        };
+        self.add_log(controller, &log);
+        log.close().await?;
+        Ok(true)
+    }
+
+    pub(super) fn add_log(&mut self, id: BrokerId, log: &StoppedLog) {
+        self.controllers.extend(log.members());
+        self.logs.push(log.metadata(id));
+    }
+}
+
+/// What a broker has applied.
+#[derive(Clone, Debug, Default)]
+pub struct BrokerMetadata {
+    /// Its last entry.
+    pub position: Option<MetadataPosition>,
+    /// Its metadata. It is missing or older than `position` if the broker could not store it.
+    pub image: Option<Arc<ClusterImage>>,
+    /// A recovery that it has accepted and not followed yet.
+    pub accepted_recovery: Option<Offset>,
+    /// The broker answered itself. Otherwise its disk was read.
+    pub is_running: bool,
+}
+
+/// The result for one broker.
+#[derive(Clone, Debug)]
+pub struct BrokerReport {
+    /// Its internal address; empty if none is known.
+    pub address: String,
+    /// Its metadata, or why it did not answer.
+    pub metadata: Result<BrokerMetadata, String>,
+}
+
+/// A controller that answers and has a metadata log.
+#[derive(Clone, Debug)]
+pub struct RunningController {
+    /// Its address.
+    pub address: String,
+    /// Its committed metadata; `None` if it did not serve it, as older versions do not.
+    pub image: Option<Arc<ClusterImage>>,
+    standing: QuorumStanding,
+    has_leader: bool,
+}
+
+/// What the nodes of the cluster have.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    /// Every broker that is named anywhere.
+    pub brokers: BTreeMap<BrokerId, BrokerReport>,
+    /// Addresses without a known broker id that did not answer, and why.
+    pub silent_addresses: Vec<(String, String)>,
+    /// The logs of stopped controllers, including this one's.
+    pub logs: Vec<ControllerMetadata>,
+    /// Other controllers that run.
+    pub running: BTreeMap<BrokerId, RunningController>,
+    /// Every other controller that is named anywhere.
+    pub controllers: BTreeSet<(BrokerId, String)>,
+}
+
+impl Survey {
+    pub(super) async fn take(peers: &Peers, own: BrokerId, known: KnownNodes) -> Self {
+        let mut survey = Self {
+            logs: known.logs,
+            controllers: known.controllers,
+            ..Self::default()
+        };
+        for (id, image) in known.stored {
+            let metadata = BrokerMetadata {
+                position: MetadataPosition::of(&image),
+                image: Some(image),
+                ..BrokerMetadata::default()
+            };
+            survey.report(id, String::new(), Ok(metadata));
+        }
+        let (mut asked_brokers, mut asked_controllers) = (BTreeSet::new(), BTreeSet::new());
+        loop {
+            let registered = survey.images().flat_map(|image| image.brokers.values());
+            let named = registered.map(|broker| (Some(broker.id), broker.internal_address.clone()));
+            let brokers: Vec<_> = named
+                .chain(known.brokers.iter().cloned())
+                .filter(|(id, _)| id.is_none_or(|id| !survey.is_running(id)))
+                .filter(|broker| asked_brokers.insert(broker.clone()))
+                .collect();
+            if !brokers.is_empty() {
+                survey.ask_brokers(peers, brokers).await;
+                continue;
+            }
+            // After the brokers, so that a working quorum is seen to have everything that they have.
+            survey.controllers.retain(|(id, _)| *id != own);
+            let controllers: Vec<_> = survey
+                .controllers
+                .difference(&asked_controllers)
+                .cloned()
+                .collect();
+            if controllers.is_empty() {
+                return survey;
+            }
+            asked_controllers.extend(controllers.iter().cloned());
+            survey.ask_controllers(peers, controllers).await;
+        }
+    }
+
+    async fn ask_brokers(&mut self, peers: &Peers, brokers: Vec<(Option<BrokerId>, String)>) {
+        let probes = stream::iter(brokers).map(async |(id, address)| {
+            let reply = peers.probe(id, &address, PROBE_TIMEOUT).await;
+            (id, address, reply.map_err(|status| status.message().to_owned()))
+        });
+        let replies: Vec<_> = probes.buffer_unordered(CONCURRENT_CALLS).collect().await;
+        for (expected, address, reply) in replies {
+            let reply = reply.and_then(|reply| match reply.quorum {
+                Some(_) => Err("a controller listens there".to_owned()),
+                None => Ok(reply),
+            });
+            let named = reply.as_ref().ok().and_then(|reply| reply.hello.as_ref());
+            let named = named.map(|hello| BrokerId(hello.node_id));
+            match (expected.or(named), reply) {
+                (Some(id), Ok(reply)) => {
+                    let followed = reply.active_controller.clone();
+                    self.controllers
+                        .extend(followed.map(|active| (BrokerId(active.node_id), active.address)));
+                    let metadata = self.read_broker(peers, id, &address, reply).await;
+                    self.report(id, address, metadata);
+                }
+                (Some(id), Err(why)) => self.report(id, address, Err(why)),
+                (None, reply) => self
+                    .silent_addresses
+                    .push((address, reply.err().unwrap_or_default())),
+            }
+        }
+    }
+
+    async fn read_broker(
+        &self,
+        peers: &Peers,
+        id: BrokerId,
+        address: &str,
+        reply: ProbeReply,
+    ) -> Result<BrokerMetadata, String> {
+        let status = reply.metadata.as_ref();
+        if status.is_some_and(|status| status.starting) {
+            return Err("it is still opening its log directories".to_owned());
+        }
+        let position = status.and_then(MetadataPosition::from_status);
+        // Most brokers are at the same entry, and an image can be large.
+        let known = self.answered().filter_map(|(_, applied)| applied.image.as_ref());
+        let same = { known }.find(|image| position.is_some() && MetadataPosition::of(image) == position);
+        let image = match same {
+            Some(image) => Some(Arc::clone(image)),
+            None => match peers.read_image(id, address).await {
+                Ok(image) => Some(image),
+                // An older version loses its metadata in a restart, and cannot say how much that was.
+                Err(error) if status.is_none() || error.code() != tonic::Code::NotFound => {
+                    return Err(error.message().to_owned());
+                }
+                Err(_) => None,
+            },
+        };
+        let stored = image.as_deref().and_then(MetadataPosition::of);
+        Ok(BrokerMetadata {
+            position: position.into_iter().chain(stored).max_by_key(|at| at.offset),
+            image,
+            accepted_recovery: status.and_then(|status| status.accepted_recovery).map(Offset),
+            is_running: true,
+        })
+    }
+
+    /// Records a result. A running broker's own answer is best, then its newest disk, then any error.
+    fn report(&mut self, id: BrokerId, address: String, metadata: Result<BrokerMetadata, String>) {
+        let rank = |metadata: &Result<BrokerMetadata, String>| {
+            let applied = metadata.as_ref().ok();
+            applied.map(|applied| (applied.is_running, applied.position.map(|at| at.offset)))
+        };
+        match self.brokers.get_mut(&id) {
+            Some(known) if rank(&known.metadata) >= rank(&metadata) => {
+                if known.address.is_empty() {
+                    known.address = address;
+                }
+            }
+            _ => drop(self.brokers.insert(id, BrokerReport { address, metadata })),
+        }
+    }
+
+    async fn ask_controllers(&mut self, peers: &Peers, controllers: Vec<(BrokerId, String)>) {
+        let asked = stream::iter(controllers).map(async |(id, address)| {
+            let reply = peers.probe(Some(id), &address, PROBE_TIMEOUT).await.ok()?;
+            let running = RunningController {
+                standing: reply.quorum.filter(|standing| standing.has_log)?,
+                has_leader: reply.active_controller.is_some(),
+                image: peers.read_image(id, &address).await.ok(),
+                address,
+            };
+            Some((id, running))
+        });
+        let answers: Vec<_> = asked.buffer_unordered(CONCURRENT_CALLS).collect().await;
+        for (id, running) in answers.into_iter().flatten() {
+            let voters = running.standing.voters.iter();
+            self.controllers
+                .extend(voters.map(|voter| (BrokerId(voter.node_id), voter.address.clone())));
+            self.running.insert(id, running);
+        }
+    }
+
+    fn is_running(&self, broker: BrokerId) -> bool {
+        let report = self.brokers.get(&broker);
+        report.is_some_and(|report| report.metadata.as_ref().is_ok_and(|applied| applied.is_running))
+    }
+
+    /// The brokers that answered, or whose disks were read.
+    pub fn answered(&self) -> impl Iterator<Item = (BrokerId, &BrokerMetadata)> {
+        let brokers = self.brokers.iter();
+        brokers.filter_map(|(id, report)| Some((*id, report.metadata.as_ref().ok()?)))
+    }
+
+    /// Every image that was read.
+    pub(super) fn images(&self) -> impl Iterator<Item = &Arc<ClusterImage>> {
+        let brokers = self.answered().filter_map(|(_, applied)| applied.image.as_ref());
+        let running = self.running.values().filter_map(|running| running.image.as_ref());
+        brokers
+            .chain(running)
+            .chain(self.logs.iter().map(|log| &log.image))
+    }
+
+    pub(super) fn broker_images(&self) -> BTreeMap<BrokerId, Arc<ClusterImage>> {
+        let images = self
+            .answered()
+            .filter_map(|(id, applied)| Some((id, applied.image.clone()?)));
+        images.collect()
+    }
+
+    /// What the stopped and the running controllers have.
+    pub fn controller_metadata(&self) -> Vec<ControllerMetadata> {
+        let running = self.running.iter().filter_map(|(id, running)| {
+            Some(ControllerMetadata {
+                id: *id,
+                image: running.image.clone()?,
+                claims: BTreeMap::new(),
+            })
+        });
+        running.chain(self.logs.iter().cloned()).collect()
+    }
+
+    /// The running controllers of a quorum that can still elect a leader, and that the brokers would follow. `applied` is the
+    /// brokers' newest metadata. A quorum that the brokers reject is no obstacle: on combined nodes it has to run for the brokers
+    /// to answer.
+    pub(super) fn usable_quorum(
+        &self,
+        own: BrokerId,
+        applied: Option<&ClusterImage>,
+    ) -> Vec<(BrokerId, String)> {
+        let has_log =
+            |id| self.running.contains_key(&id) || (id == own && self.logs.iter().any(|log| log.id == own));
+        let is_usable = |running: &RunningController| {
+            let voters = &running.standing.voters;
+            let left = voters.iter().filter(|voter| has_log(BrokerId(voter.node_id)));
+            let can_elect = running.has_leader || left.count() > voters.len() / 2;
+            let is_followed = running
+                .image
+                .as_deref()
+                .zip(applied)
+                .is_none_or(|(image, applied)| image.continues(applied));
+            !running.standing.removed && can_elect && is_followed
+        };
+        if !self.running.values().any(is_usable) {
+            return Vec::new();
+        }
+        let running = self.running.iter();
+        running
+            .map(|(id, running)| (*id, running.address.clone()))
+            .collect()
+    }
+}
