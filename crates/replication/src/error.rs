@@ -67,6 +67,9 @@ pub enum FetchRefused {
         /// The leader's.
         log_start: Offset,
     },
+    /// The follower's log starts later than the leader's. The follower retries after the leader has applied retention.
+    #[error("the leader is checking whether the records below the follower's log start have expired")]
+    RetentionPending,
 }
 
 impl FetchRefused {
@@ -76,6 +79,7 @@ impl FetchRefused {
             Self::Role(role) => role.code(),
             Self::NotReplica(_) => ErrorCode::NotLeaderOrFollower,
             Self::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
+            Self::RetentionPending => ErrorCode::OffsetNotAvailable,
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         }
     }

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use protocol::{
     BrokerEpoch, BrokerId, DirectoryId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch, TopicPartition,
 };
+use storage::{CompactionProgress, RemovalBounds};
 
 /// Where a follower's log stands.
 ///
@@ -43,6 +44,8 @@ pub enum FetchVerdict {
     },
     /// The follower's (last epoch, log end) is not in the leader's log. It truncates by
     /// `Partition::truncate_for` and fetches again. Nothing was acknowledged.
+    ///
+    /// With the leader's own epoch and its log start, this resets a follower whose log cannot be completed.
     Diverged {
         /// The largest epoch of the leader's log that is not above the follower's; `None` when the
         /// leader's log begins with a higher one.
@@ -66,6 +69,8 @@ pub struct Following {
     pub lacks_room: bool,
     /// Where the replica's log stands.
     pub position: Position,
+    /// How far it has compacted.
+    pub compaction: CompactionProgress,
 }
 
 /// What a follower says of itself beside its position.
@@ -89,6 +94,8 @@ pub struct Leading {
     pub high_watermark: Offset,
     /// The first offset that is kept.
     pub log_start: Offset,
+    /// Which markers and tombstones its followers may remove.
+    pub removal: RemovalBounds,
 }
 
 /// Batches read for a follower.

@@ -53,8 +53,8 @@ pub use state::{
     LogView, PartitionState, Proposal, Role, Transition,
 };
 pub use storage::{
-    AbortedTransaction, Joining, OpenTransaction, Origin, Permit, ProducerEntry, TimestampedOffset,
-    TransactionGuard,
+    AbortedTransaction, CompactionProgress, Joining, OpenTransaction, Origin, Permit, ProducerEntry,
+    RemovalBounds, TimestampedOffset, TransactionGuard,
 };
 pub use time::Now;
 pub use waiters::AppendResult;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use metadata::{ClusterImage, configs::NodeDefaults};
 use parking_lot::{Mutex, RwLock};
-use protocol::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, Offset, TopicPartition};
+use protocol::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, TopicPartition};
 use storage::{LogManager, hints::HintStore};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -191,16 +191,6 @@ impl ReplicaManager {
     /// How many of so many partitions one tick looks at.
     pub(crate) fn share_of_tick(&self, partitions: usize) -> usize {
         crate::sweep::share(partitions, self.lag_max)
-    }
-
-    /// The offset that retention may not pass; `None` where the replica is not here or not usable.
-    pub fn high_watermark(&self, tp: TopicPartition) -> Option<Offset> {
-        match self.partitions.read().get(&tp) {
-            Some(Hosted::Online(partition)) if !partition.is_failed() => {
-                Some(partition.offsets().high_watermark)
-            }
-            _ => None,
-        }
     }
 
     /// What the broker leads by now: to be taken with an image, and handed on with it.

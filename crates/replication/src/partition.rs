@@ -15,6 +15,7 @@
 //! watermark is never judged against a log that is being cut.
 
 mod append;
+mod cleanup;
 mod copying;
 mod delete;
 mod judged;
@@ -94,6 +95,8 @@ struct Core {
     copying: Copying,
     /// The high watermark that the hint store was given last; without a hint a replica begins no higher than with one of zero.
     hinted: Offset,
+    /// The leadership and the highest follower log start for which retention was applied ahead of its schedule.
+    retention_checked: Option<(LeaderEpoch, Offset)>,
 }
 
 /// Whether a replica's disk has room, as far as the last attempts tell.
@@ -182,6 +185,7 @@ impl Core {
         if effects.high_watermark.is_some() {
             after.high_watermark_moved = true;
         }
+        after.moved |= effects.removal_bounds_changed;
         if after.high_watermark_moved {
             self.committed
                 .release(self.state.high_watermark(), &mut after.due);
@@ -254,13 +258,15 @@ impl Partition {
             end,
             durable: log.durable_offset().min(end),
         };
+        let mut state = PartitionState::new(shared.broker, lag_max, view, remembered);
+        state.restore_removed_below(log.removed_below());
         Arc::new_cyclic(|me| Self {
             tp,
             topic,
             strand: shared.writes.strand(),
             shared: Arc::clone(shared),
             core: Mutex::new(Core {
-                state: PartitionState::new(shared.broker, lag_max, view, remembered),
+                state,
                 end: view.end,
                 durable: view.durable,
                 last_epoch: last_epoch(&log, view.end),
@@ -271,6 +277,7 @@ impl Partition {
                 room: Room::default(),
                 copying: Copying::default(),
                 hinted: remembered.unwrap_or(Offset::ZERO),
+                retention_checked: None,
             }),
             listeners: Arc::default(),
             traffic: Traffic::default(),

@@ -6,6 +6,7 @@ mod facts;
 mod isr;
 mod leader;
 mod progress;
+mod removal;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +14,7 @@ use std::time::Duration;
 
 use metadata::PartitionRegistration;
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch};
+use storage::{CompactionProgress, RemovalBounds};
 
 pub use facts::{Brokers, EpochLookup, Facts, LogView};
 pub use isr::{IsrState, Proposal};
@@ -75,6 +77,11 @@ pub struct Effects {
     /// The confirmed ISR has just become too small for `acks=all`: whoever waits for the high
     /// watermark would wait for as long as that lasts.
     pub fell_under_min_isr: bool,
+    /// The leader is to move its log start here. An eligible replica has deleted the records below under an
+    /// earlier leader, and cannot join the ISR before this one has deleted them too.
+    pub advance_log_start: Option<Offset>,
+    /// The leader's [`PartitionState::removal_bounds`] have changed: its followers need them.
+    pub removal_bounds_changed: bool,
 }
 
 /// A replica that follows, or would if there was a leader.
@@ -122,6 +129,8 @@ pub struct PartitionState {
     lag_max: Duration,
     role: Role,
     high_watermark: Offset,
+    compaction: CompactionProgress,
+    removal: RemovalBounds,
 }
 
 pub(crate) fn check_epoch(asked: Option<LeaderEpoch>, current: LeaderEpoch) -> Result<(), RoleError> {
@@ -141,6 +150,8 @@ impl PartitionState {
             lag_max,
             role: Role::Unassigned,
             high_watermark: remembered.unwrap_or(log.start).max(log.start).min(log.end),
+            compaction: CompactionProgress::default(),
+            removal: RemovalBounds::default(),
         }
     }
 
@@ -196,6 +207,8 @@ impl PartitionState {
             _ => {
                 let leader = LeaderState::new(self.me, self.lag_max, assignment, facts);
                 let start = leader.start();
+                // After an unclean election, the offsets from here on get new records.
+                self.removal.removed_below = self.removal.removed_below.min(start);
                 self.role = Role::Leader(leader);
                 Transition::BecameLeader { epoch, start }
             }
@@ -214,6 +227,7 @@ impl PartitionState {
             follower.in_sync = in_sync;
             return Transition::Updated;
         }
+        self.clear_removal_bounds();
         self.role = Role::Follower(FollowerState {
             leader,
             epoch: record.leader_epoch,
@@ -243,13 +257,16 @@ impl PartitionState {
         epochs: &dyn EpochLookup,
         facts: &Facts<'_>,
     ) -> Result<(FetchVerdict, Effects), FetchRefused> {
-        let high_watermark = self.high_watermark;
+        let (high_watermark, removed_below) = (self.high_watermark, self.removal.removed_below);
         let leader = self.leader_mut()?;
-        let verdict = leader.fetch(from, broker_epoch, fetch, epochs, facts)?;
+        let verdict = leader.fetch(from, broker_epoch, fetch, removed_below, epochs, facts)?;
         let mut effects = Effects::default();
         if matches!(verdict, FetchVerdict::Continue { .. }) {
             // Before the high watermark moves: a member that joins obeys the one it has reached.
             effects.propose_isr = leader.propose_expand(from, high_watermark, facts);
+            let log_start = fetch.position.log_start;
+            effects.advance_log_start =
+                (log_start > facts.log.start && leader.is_in_elr(from)).then_some(log_start);
             self.advance(facts, &mut effects);
         }
         Ok((verdict, effects))
@@ -320,6 +337,16 @@ impl PartitionState {
             follower.leader_high_watermark = follower.leader_high_watermark.min(log.end).max(log.start);
         }
         self.high_watermark = self.high_watermark.min(log.end).max(log.start);
+        self.truncate_compaction(log);
+    }
+
+    /// The offset below which retention may delete. Only the leader moves the log start, because a follower whose
+    /// log starts later than its leader's cannot join the ISR. Other replicas free the segments below their start.
+    pub fn retention_limit(&self, log: LogView) -> Offset {
+        match self.role {
+            Role::Leader(_) => self.high_watermark.max(log.start),
+            Role::Unassigned | Role::Resigned(_) | Role::Follower(_) | Role::Failed => log.start,
+        }
     }
 
     /// Records below `start` are gone (retention, DeleteRecords, the leader's log start).
@@ -334,6 +361,7 @@ impl PartitionState {
         match std::mem::replace(&mut self.role, Role::Unassigned) {
             Role::Leader(leader) => {
                 self.role = Role::Resigned(leader);
+                self.clear_removal_bounds();
                 true
             }
             other => {
@@ -363,6 +391,7 @@ impl PartitionState {
             self.high_watermark = to;
             effects.high_watermark = Some(to);
         }
+        effects.removal_bounds_changed |= self.update_removal_bounds();
         self.assert_invariants(facts.log);
     }
 

@@ -1,6 +1,8 @@
 //! Brokers with a network between them: replication streams on loopback, from logs on disk to logs on
 //! disk.
 
+#[path = "streams/cleanup.rs"]
+mod cleanup;
 #[path = "support/network.rs"]
 mod network;
 mod support;

@@ -100,6 +100,12 @@ impl EpochCache {
         true
     }
 
+    /// [`Self::truncate_from_start`] for a log that ends at `log_end`. An emptied log keeps the epoch of its last
+    /// record: nothing else shows whether it is more recent than another replica's log.
+    pub fn follow_log_start(&mut self, log_start: Offset, log_end: Offset) -> bool {
+        self.truncate_from_start(log_start.min(Offset(log_end.0 - 1)))
+    }
+
     /// Forgets everything.
     pub fn clear(&mut self) {
         self.entries.clear();

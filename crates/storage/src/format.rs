@@ -25,6 +25,8 @@ pub const TEMP_SUFFIX: &str = ".tmp";
 /// In a partition's directory while the log directory's checkpoint of what is compacted must not be
 /// believed: one line, the offset up to which. Ottla's own.
 pub const CLEANER_CHECKPOINT_VOID_FILE: &str = "cleaner-checkpoint-void";
+/// In a compacted log's directory: which markers and tombstones may be gone, and which are still to be removed.
+pub const REMOVAL_CHECKPOINT_FILE: &str = "removal-checkpoint";
 /// In a partition's directory: what the log says of itself, against checkpoints that may be older. Ottla's own.
 pub const OWN_CHECKPOINT_FILE: &str = "log-checkpoint";
 /// In a partition's directory after a sync has failed, until all is synced again: one line, the offset from which on

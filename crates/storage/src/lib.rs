@@ -76,7 +76,7 @@ mod space;
 mod syncfs;
 
 pub use clean_shutdown::boot_id;
-pub use compaction::{Dirtiness, FilterError, Throttle};
+pub use compaction::{CompactionProgress, Dirtiness, FilterError, RemovalBounds, Throttle};
 pub use durable_file::{read_if_present, remove_durably, sync_dir, write_atomically, write_for_owner};
 pub use error::{Damage, StorageError};
 pub use flush::{FlushFailed, FlushListener, Flusher};
@@ -87,9 +87,9 @@ pub use log::{
 };
 pub use log_config::LogConfig;
 pub use manager::{
-    AsideLog, AsideReason, CleanerConfig, DeletionClock, DirectorySpace, DirectoryStatus, LogManager,
-    ManagerConfig, NamedDirectory, NewLog, OpenError, RemoveAsideError, ReplicaSize, StartupReport,
-    WallClock,
+    AsideLog, AsideReason, CleanerConfig, CleanupBounds, DeletionClock, DirectorySpace, DirectoryStatus,
+    LogManager, ManagerConfig, NamedDirectory, NewLog, OpenError, RemoveAsideError, ReplicaSize,
+    StartupReport, WallClock,
 };
 pub use paced_file::PacedFile;
 pub use producers::{

@@ -19,7 +19,7 @@ mod file_range;
 pub(crate) mod loss;
 mod open;
 mod own_checkpoint;
-mod page_cache;
+pub(crate) mod page_cache;
 mod pending;
 #[cfg(test)]
 mod power_loss_tests;
@@ -86,6 +86,7 @@ pub struct Log {
     is_alone: bool,
     /// Where compaction goes on.
     first_dirty: compact::FirstDirty,
+    removals: compact::RemovalCheckpoint,
     generation: AtomicU64,
     epochs: RwLock<EpochCache>,
     /// Changed under the writer lock, but for what time does. Held for moments, never while the disk is waited
@@ -256,12 +257,10 @@ impl Log {
         self.epochs.read().epoch_at(offset)
     }
 
-    /// The epoch of the last record; `None`: there is none.
+    /// The epoch of the last record, even if retention or DeleteRecords has emptied the log since. `None`: the
+    /// log never had a record at that offset.
     pub fn last_epoch(&self) -> Option<LeaderEpoch> {
-        let end = self.log_end_offset();
-        (end > self.log_start_offset())
-            .then(|| self.epoch_at(Offset(end.get() - 1)))
-            .flatten()
+        self.epoch_at(Offset(self.log_end_offset().get() - 1))
     }
 
     /// The largest epoch that is at most `epoch`, and the offset where it ends (KIP-279). An epoch

@@ -46,6 +46,7 @@ mod room;
 mod startup;
 
 pub use aside::{AsideLog, AsideReason, RemoveAsideError};
+pub use background::CleanupBounds;
 pub use cleaner::CleanerConfig;
 pub use deletion_clock::{DeletionClock, WallClock};
 pub use describe::{DirectorySpace, DirectoryStatus, ReplicaSize};

@@ -320,7 +320,12 @@ impl Recovery {
                 disk::remove(&path)?;
             }
         }
-        disk::set_len(&*segment.hold_for_write()?, &path, valid)?;
+        if torn {
+            // Bytes that were never a whole batch were never sent.
+            disk::set_len(&*segment.hold_for_write()?, &path, valid)?;
+        } else {
+            segment.prepare_shortening(valid)?.apply()?;
+        }
         segment.set_size(valid);
         self.report.bytes_cut += cut;
         self.report.lost |= !torn;

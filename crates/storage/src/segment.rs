@@ -6,6 +6,9 @@
 
 mod aborted;
 mod newest;
+mod replay;
+mod shortening;
+mod summary;
 
 use std::{
     fs::File,
@@ -23,6 +26,10 @@ use protocol::{Offset, batch::BatchHeader};
 use self::aborted::AbortedIndex;
 pub(crate) use self::aborted::reads_back;
 use self::newest::Remembered;
+pub(crate) use self::replay::close_compacted_transactions;
+use self::shortening::SentBytes;
+use self::summary::Summary;
+pub(crate) use self::summary::summary_base;
 use crate::{
     disk,
     error::{Damage, StorageError},
@@ -119,6 +126,7 @@ pub(crate) struct Segment {
     newest: Mutex<Option<Remembered>>,
     /// Set when the segment is replaced: its files lose their names.
     pinned: ArcSwapOption<Pinned>,
+    sent: SentBytes,
 }
 
 /// What a replaced segment's last readers read from.
@@ -139,6 +147,7 @@ impl Segment {
             files: Arc::clone(files),
             file: ArcSwapOption::from_pointee(file),
             size: AtomicU64::new(0),
+            sent: SentBytes::new(0),
             indexes: RwLock::new(Some(SegmentIndexes::new(base, interval))),
             aborted: RwLock::new(AbortedIndex::InMemory(Vec::new())),
             rebuilding: Mutex::new(()),
@@ -157,6 +166,7 @@ impl Segment {
             files: Arc::clone(files),
             file: ArcSwapOption::empty(),
             size: AtomicU64::new(size),
+            sent: SentBytes::new(size),
             indexes: RwLock::new(None),
             aborted: RwLock::new(AbortedIndex::InFile),
             rebuilding: Mutex::new(()),

@@ -5,7 +5,13 @@ mod support;
 use std::{
     fs::File,
     io::{IoSliceMut, Read, Seek},
-    os::{fd::AsFd, unix::fs::FileExt},
+    os::{
+        fd::AsFd,
+        unix::{
+            fs::{FileExt, MetadataExt},
+            net::UnixStream,
+        },
+    },
     sync::Arc,
 };
 
@@ -136,6 +142,78 @@ fn a_range_keeps_no_file_open_and_goes_on_after_a_plain_read() {
     assert_eq!(range.send(peer.as_fd(), 100).expect("no error"), None);
     let first = range.read(100).expect("opened again").to_vec();
     assert!([first, sent(Records::File(range))].concat() == expected);
+}
+
+/// Hands the third batch to a socket. Returns the peer, which has not read it yet, and the batch.
+fn last_batch_in_socket(log: &Arc<Log>) -> (UnixStream, Vec<u8>) {
+    let request = ReadRequest {
+        from: Offset(2),
+        ..ALL
+    };
+    let Some((Records::File(mut range), _)) = cached(log, request) else {
+        panic!("a large batch that was just written stays in its file");
+    };
+    let (socket, peer) = UnixStream::pair().expect("sockets");
+    while range.remaining() > 0 {
+        range
+            .send(socket.as_fd(), 1 << 20)
+            .expect("sent")
+            .expect("cached");
+    }
+    (peer, read(log, 2).bytes.to_vec())
+}
+
+#[test]
+fn bytes_in_a_socket_survive_a_truncation_and_a_restart_before_it() {
+    for restarts in [false, true] {
+        let Some(mut test) = filled() else { return };
+        test.flush().expect("flushed");
+        let log = Arc::new(test.log);
+        let (mut peer, expected) = last_batch_in_socket(&log);
+        test.log = Arc::into_inner(log).expect("the range is gone");
+        if restarts {
+            test = test.reopen(synced_below(3)).0;
+        }
+        test.truncate_to(Offset(2)).expect("truncated");
+        lead(&test, batch(2, 70_000), 1);
+        let mut received = Vec::new();
+        peer.read_to_end(&mut received).expect("read");
+        assert!(
+            received == expected,
+            "changed in the socket; restarts: {restarts}"
+        );
+
+        test.flush().expect("flushed");
+        let (test, report) = test.reopen(synced_below(0));
+        assert_eq!((report.lost, report.bytes_cut), (false, 0));
+        assert_eq!(read_all(&test, 0, 1 << 20), [(0, 0, 0), (1, 1, 0), (2, 3, 1)]);
+    }
+}
+
+#[test]
+fn a_truncation_copies_nothing_if_the_removed_bytes_were_never_sent() {
+    let Some(test) = filled() else { return };
+    let log = Arc::new(test.log);
+    let _unread = last_batch_in_socket(&log);
+    lead(&log, batch(1, 100), 0);
+    let inode = || first_segment(&log).metadata().expect("there").ino();
+    let before = inode();
+    log.truncate_to(Offset(3)).expect("truncated");
+    assert_eq!(inode(), before);
+}
+
+#[test]
+fn a_range_is_verified_again_when_it_is_read_from_the_disk() {
+    let Some(test) = filled() else { return };
+    let log = Arc::new(test.log);
+    let (mut range, peer) = (in_file(&log), tempfile::tempfile().expect("a file"));
+    assert_eq!(range.send(peer.as_fd(), 150_000).expect("sent"), Some(150_000));
+    first_segment(&log)
+        .write_all_at(b"rot", 180_000)
+        .expect("damaged");
+    let error = range.read(100).expect_err("the second batch is damaged");
+    assert!(error.to_string().contains("00000000000000000000.log"), "{error}");
+    assert_eq!(range.send(peer.as_fd(), 100).expect("no error"), None);
 }
 
 proptest! {

@@ -520,3 +520,37 @@ fn a_renamed_directory_stays_open() {
     lead(&log, batch(1, 100), 1);
     assert_eq!(log.flush().expect("flush"), Offset(31));
 }
+
+#[test]
+fn an_emptied_log_remembers_the_epoch_of_its_last_record() {
+    for is_clean in [true, false] {
+        let log = TestLog::new(small());
+        lead(&log, batch(2, 10), 3);
+        lead(&log, batch(2, 10), 5);
+        log.roll(0).expect("rolled");
+        log.advance_log_start(Offset(4)).expect("emptied");
+        log.flush().expect("flushed");
+        log.close(is_clean).expect("closed");
+        let (log, _) = log.reopen(if is_clean { clean(4) } else { synced_below(4) });
+        // As a replica does when it becomes a follower.
+        log.truncate_to(Offset(4)).expect("nothing to cut");
+        assert_eq!(
+            (log.log_start_offset(), log.last_epoch()),
+            (Offset(4), Some(LeaderEpoch(5)))
+        );
+        log.truncate_fully_and_start_at(Offset(4)).expect("reset");
+        assert_eq!(log.last_epoch(), None);
+    }
+}
+
+#[test]
+fn retention_frees_an_active_segment_that_lies_below_the_log_start() {
+    let log = TestLog::new(LogConfig::default());
+    lead(&log, valued("old", 1), 0);
+    log.advance_log_start(Offset(1)).expect("as the leader did");
+    assert_eq!(
+        log.delete_expired(Some(i64::MAX), Offset(1)).expect("retention"),
+        1
+    );
+    assert_eq!((log.size_bytes(), log.log_start_offset()), (0, Offset(1)));
+}

@@ -11,9 +11,10 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Error};
-use tower::Service;
+use tower::{Service, service_fn};
 
 use crate::ClientTls;
+use crate::last_read::{LastRead, Monitored};
 
 /// Makes gRPC connections. A clone goes by the same certificates.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +45,27 @@ impl Dialer {
         }
     }
 
+    /// As [`Dialer::connect_lazy`], and records in `last_read` when bytes arrive.
+    pub fn connect_lazy_monitored(&self, endpoint: &Endpoint, last_read: LastRead) -> Channel {
+        match self.0.clone() {
+            None => endpoint.connect_with_connector_lazy(service_fn(move |to: Uri| {
+                let last_read = last_read.clone();
+                async move {
+                    let (_, stream) = connect_tcp(&to).await?;
+                    io::Result::Ok(TokioIo::new(Monitored { stream, last_read }))
+                }
+            })),
+            Some(tls) => endpoint.connect_with_connector_lazy(service_fn(move |to: Uri| {
+                let (tls, last_read) = (Arc::clone(&tls), last_read.clone());
+                async move {
+                    let (host, stream) = connect_tcp(&to).await?;
+                    let stream = tls.connect(host, stream).await?;
+                    io::Result::Ok(TokioIo::new(Monitored { stream, last_read }))
+                }
+            })),
+        }
+    }
+
     /// Connects now.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
         match &self.0 {
@@ -68,14 +90,20 @@ impl Service<Uri> for Connector {
     fn call(&mut self, to: Uri) -> Self::Future {
         let tls = Arc::clone(&self.0);
         async move {
-            let no_address = || io::Error::new(io::ErrorKind::InvalidInput, format!("{to} is no address"));
-            let host = to.host().ok_or_else(no_address)?;
-            let host = host.trim_start_matches('[').trim_end_matches(']');
-            let port = to.port_u16().ok_or_else(no_address)?;
-            let stream = TcpStream::connect((host, port)).await?;
-            stream.set_nodelay(true)?;
+            let (host, stream) = connect_tcp(&to).await?;
             Ok(TokioIo::new(tls.connect(host, stream).await?))
         }
         .boxed()
     }
+}
+
+/// Returns the host too, as TLS needs it.
+async fn connect_tcp(to: &Uri) -> io::Result<(&str, TcpStream)> {
+    let no_address = || io::Error::new(io::ErrorKind::InvalidInput, format!("{to} is no address"));
+    let host = to.host().ok_or_else(no_address)?;
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    let port = to.port_u16().ok_or_else(no_address)?;
+    let stream = TcpStream::connect((host, port)).await?;
+    stream.set_nodelay(true)?;
+    Ok((host, stream))
 }

@@ -91,6 +91,7 @@ impl FollowerView for Broker {
             leader_epoch,
             in_sync: state.is_in_sync_follower(),
             lacks_room: replica.lacks_room,
+            compaction: state.compaction_progress(),
             position: self.disk.logs.get(&tp)?.position(self.pretends),
         })
     }
@@ -109,6 +110,7 @@ impl Broker {
             leader_epoch: replica.state.check_append(None).map_err(RoleError::code)?,
             log_end: log.end(),
             high_watermark: replica.state.high_watermark(),
+            removal: replica.state.removal_bounds(),
             log_start: Offset::ZERO,
         })
     }

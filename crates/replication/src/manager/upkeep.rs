@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use protocol::{Offset, TopicPartition};
-use storage::hints::HintStore;
+use storage::{CleanupBounds, hints::HintStore};
 use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -64,6 +64,11 @@ pub(super) async fn keep_up(
 }
 
 impl ReplicaManager {
+    /// How far retention and compaction may go in a replica's log; `None` if it is not online here.
+    pub fn cleanup_bounds(&self, tp: TopicPartition) -> Option<CleanupBounds> {
+        self.partition(tp).ok()?.cleanup_bounds()
+    }
+
     /// Ticks those who asked for it, and a share of those who have not had their turn in this round.
     fn tick(&self, round: &mut Round) {
         if round.waiting.is_empty() {

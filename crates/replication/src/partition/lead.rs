@@ -3,7 +3,7 @@
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
 use storage::ReadRequest;
 
-use super::{After, LogEpochs, Partition, judged::CutSince};
+use super::{After, LogEpochs, Partition, cleanup::LogStartChange, judged::CutSince};
 use crate::{
     Effects, FetchRefused, FetchVerdict, FollowerCondition, FollowerFetch, Leading, ReadRefused, ReplicaRead,
     RoleError,
@@ -20,6 +20,7 @@ impl Partition {
             log_end: view.end,
             high_watermark: core.state.high_watermark(),
             log_start: view.start,
+            removal: core.state.removal_bounds(),
         })
     }
 
@@ -40,11 +41,13 @@ impl Partition {
         fetch: &FollowerFetch,
     ) -> Result<FetchVerdict, FetchRefused> {
         let mut after = After::default();
-        let mut verdict = None;
-        self.core.lock().event(self, &mut after, |state, facts| {
+        let (mut verdict, mut change) = (None, None);
+        let mut core = self.core.lock();
+        core.event(self, &mut after, |state, facts| {
             match state.on_follower_fetch(from, broker_epoch, fetch, &LogEpochs(&self.log.load()), facts) {
                 Ok((answer, effects)) => {
                     verdict = Some(Ok(answer));
+                    change = effects.advance_log_start.map(LogStartChange::Deleted);
                     effects
                 }
                 Err(refused) => {
@@ -53,8 +56,23 @@ impl Partition {
                 }
             }
         });
+        let mut verdict = verdict.expect("the event sets the verdict");
+        let position = fetch.position;
+        if let Ok(FetchVerdict::Diverged { end_offset, .. }) = verdict
+            && end_offset < position.log_start
+            && position.log_start < position.log_end
+            && core.retention_checked < Some((fetch.leader_epoch, position.log_start))
+        {
+            // The follower would discard all of its records.
+            change = Some(LogStartChange::IfExpired(position.log_start));
+            verdict = Err(FetchRefused::RetentionPending);
+        }
+        drop(core);
         self.carry_out(after);
-        verdict.expect("the event sets the verdict")
+        if let Some(change) = change {
+            self.change_log_start(fetch.leader_epoch, change);
+        }
+        verdict
     }
 
     /// Reads what follows `from` for a follower of this leader epoch: also what is not committed, and

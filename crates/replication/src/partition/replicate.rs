@@ -21,6 +21,7 @@ impl Partition {
             in_sync: core.state.is_in_sync_follower(),
             lacks_room: core.room.is_lacking() || self.log.load().full_disk().is_some(),
             position: core.position(&self.log.load()),
+            compaction: core.state.compaction_progress(),
         })
     }
 
@@ -238,6 +239,12 @@ impl Partition {
                     %log_start,
                     "the leader's log does not reach back to this replica's: beginning anew"
                 );
+                let log = partition.log();
+                if log.full_disk().is_some() {
+                    // The restart needs a little room, and followers get none from retention. If this fails, the
+                    // restart reports why.
+                    let _ = log.advance_log_start(log_end);
+                }
                 partition.restart(log_start)
             })
             .await;
@@ -268,8 +275,21 @@ impl Partition {
             (core.end, core.state.high_watermark())
         };
         let target = target(end, start);
-        if target < start {
-            return self.restart(target);
+        let log = self.log();
+        // Compaction has removed records in favour of later ones. If those are cut, the leader has records that
+        // this log lacks. The gaps may be an earlier leader's too, anywhere below the high watermark.
+        let may_have_gaps = log.first_dirty_offset().is_some_and(|cleaned| target < cleaned)
+            || log.config().compact && target < high_watermark;
+        if target < start || may_have_gaps {
+            tracing::warn!(
+                topic = %self.topic,
+                partition = %self.tp.partition,
+                log_start = %start,
+                log_end = %end,
+                %target,
+                "this replica cannot be completed from the leader's log: deleting it and copying it again"
+            );
+            return self.restart(target.min(start));
         }
         if target < high_watermark {
             // Only an unclean election does this, or a lost disk elsewhere: committed records go.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use metadata::PartitionRegistration;
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch};
+use storage::CompactionProgress;
 
 use super::{
     Assignment,
@@ -13,7 +14,7 @@ use super::{
     progress::FollowerProgress,
 };
 use crate::{
-    AlterIsr, AlteredPartition, FetchVerdict, FollowerCondition, FollowerFetch, IsrError, Now,
+    AlterIsr, AlteredPartition, FetchVerdict, FollowerCondition, FollowerFetch, IsrError, Now, Position,
     error::{FetchRefused, RoleError},
 };
 
@@ -27,6 +28,8 @@ pub struct LeaderState {
     partition_epoch: PartitionEpoch,
     replicas: Vec<BrokerId>,
     isr: IsrState,
+    /// Replicas outside the ISR that the controller may still elect (KIP-966).
+    elr: Vec<BrokerId>,
     followers: BTreeMap<BrokerId, FollowerProgress>,
     min_isr: usize,
     lag_max: Duration,
@@ -49,6 +52,7 @@ impl LeaderState {
             partition_epoch: registration.partition_epoch,
             replicas: Vec::new(),
             isr: IsrState::committed_set(&registration.isr),
+            elr: Vec::new(),
             followers: BTreeMap::new(),
             min_isr: assignment.min_isr,
             lag_max,
@@ -73,6 +77,7 @@ impl LeaderState {
 
     fn set_replicas(&mut self, registration: &PartitionRegistration, facts: &Facts<'_>) {
         self.replicas.clone_from(&registration.replicas);
+        self.elr.clone_from(&registration.elr);
         let me = self.me;
         self.followers
             .retain(|id, _| *id != me && registration.replicas.contains(id));
@@ -121,10 +126,12 @@ impl LeaderState {
         from: BrokerId,
         broker_epoch: BrokerEpoch,
         fetch: &FollowerFetch,
+        removed_below: Offset,
         epochs: &dyn EpochLookup,
         facts: &Facts<'_>,
     ) -> Result<FetchVerdict, FetchRefused> {
         self.check_epoch(Some(fetch.leader_epoch))?;
+        let is_electable = self.isr.maximal().any(|id| id == from) || self.is_in_elr(from);
         let Some(progress) = self.followers.get_mut(&from) else {
             return Err(FetchRefused::NotReplica(from));
         };
@@ -143,10 +150,8 @@ impl LeaderState {
         if position.log_end < facts.log.start {
             return Err(out_of_range);
         }
-        match position.last_epoch {
-            None if position.log_end > facts.log.end => return Err(out_of_range),
-            None => {}
-            Some(asked) => match epochs.end_offset_for_epoch(asked) {
+        if let Some(asked) = position.last_epoch {
+            match epochs.end_offset_for_epoch(asked) {
                 None => {
                     return Ok(FetchVerdict::Diverged {
                         epoch: None,
@@ -160,7 +165,23 @@ impl LeaderState {
                     });
                 }
                 Some(_) => {}
-            },
+            }
+        }
+        // The controller relies on an electable replica's records, so it keeps them. Unless the metadata is wrong
+        // about it: before its first fetch, it cannot have deleted records that this leader did not have yet.
+        let keeps_log = is_electable && (progress.log_end().is_some() || position.log_start <= self.start);
+        let is_first_fetch = progress.broker_epoch() != Some(broker_epoch);
+        let may_miss_markers =
+            is_first_fetch && ends_in_removed_range(position, facts.log.start, removed_below);
+        if !keeps_log && (position.log_start > facts.log.start || may_miss_markers) {
+            // Appending cannot complete this log. Followers of every release empty their log on this verdict.
+            return Ok(FetchVerdict::Diverged {
+                epoch: Some(self.epoch),
+                end_offset: facts.log.start,
+            });
+        }
+        if position.log_end > facts.log.end {
+            return Err(out_of_range);
         }
         progress.acknowledged(broker_epoch, position, facts.log.end, facts.now);
         Ok(FetchVerdict::Continue {
@@ -168,7 +189,7 @@ impl LeaderState {
         })
     }
 
-    /// Proposes to take `from` into the ISR where it may join: live, and durable up to the high
+    /// Proposes to take `from` into the ISR where it may join: live, and durable from the log start up to the high
     /// watermark and to the start of this epoch (KIP-320, KIP-841, KIP-903).
     pub(super) fn propose_expand(
         &mut self,
@@ -183,6 +204,7 @@ impl LeaderState {
         let durable = progress.durable()?;
         let joins = durable >= high_watermark
             && durable >= self.start
+            && progress.holds(facts.log.start)
             && !progress.lacks_room()
             && facts.brokers.is_eligible(from)
             && progress.broker_epoch() == facts.brokers.epoch(from);
@@ -352,6 +374,21 @@ impl LeaderState {
         self.followers.get(&id)
     }
 
+    /// All assigned replicas but the leader.
+    pub(super) fn followers(&self) -> impl Iterator<Item = &FollowerProgress> {
+        self.followers.values()
+    }
+
+    pub(super) fn is_in_elr(&self, id: BrokerId) -> bool {
+        self.elr.contains(&id)
+    }
+
+    pub(super) fn set_compaction(&mut self, from: BrokerId, progress: CompactionProgress) {
+        if let Some(follower) = self.followers.get_mut(&from) {
+            follower.set_compaction(progress);
+        }
+    }
+
     /// See [`super::PartitionState::low_watermark`].
     pub(super) fn low_watermark(&self, facts: &Facts<'_>) -> Offset {
         let live = self
@@ -383,4 +420,12 @@ impl LeaderState {
     pub fn is_under_min_isr(&self) -> bool {
         self.isr.committed().len() < self.effective_min_isr()
     }
+}
+
+/// Whether a follower's records may need markers or tombstones that the leader has removed.
+///
+/// A replica that was assigned all along has compacted past `removed_below`, so its log ends later. One that ends
+/// earlier is a stale copy, or was being rebuilt from another leader, which had compacted less than this one.
+fn ends_in_removed_range(position: Position, log_start: Offset, removed_below: Offset) -> bool {
+    log_start < position.log_end && position.log_end < removed_below
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use protocol::{BrokerEpoch, Offset};
+use storage::CompactionProgress;
 
 use crate::{FollowerCondition, Now, Position};
 
@@ -27,6 +28,7 @@ pub struct FollowerProgress {
     log_end: Option<Offset>,
     log_start: Option<Offset>,
     condition: Option<FollowerCondition>,
+    compaction: CompactionProgress,
     mark: Mark,
     caught_up_at: Option<Now>,
 }
@@ -41,6 +43,7 @@ impl FollowerProgress {
             log_end: None,
             log_start: None,
             condition: None,
+            compaction: CompactionProgress::default(),
             mark: Mark { at: now, end },
             caught_up_at: in_sync.then_some(now),
         }
@@ -57,10 +60,11 @@ impl FollowerProgress {
         let durable = position.durable.min(position.log_end);
         if self.broker_epoch != Some(broker_epoch) {
             let in_sync = self.broker_epoch.is_none() && self.caught_up_at.is_some();
-            let (caught_up_at, condition) = (self.caught_up_at, self.condition);
+            let (caught_up_at, condition, compaction) = (self.caught_up_at, self.condition, self.compaction);
             *self = Self::unheard(in_sync, leader_end, now);
-            // It came just before the first fetch.
+            // They came just before the first fetch.
             self.condition = condition;
+            self.compaction = compaction;
             self.broker_epoch = Some(broker_epoch);
             self.caught_up_at = if in_sync { caught_up_at } else { None };
         }
@@ -83,6 +87,15 @@ impl FollowerProgress {
 
     pub(super) fn hear_condition(&mut self, condition: FollowerCondition) {
         self.condition = Some(condition);
+    }
+
+    pub(super) fn set_compaction(&mut self, progress: CompactionProgress) {
+        self.compaction = progress;
+    }
+
+    /// The follower's last report, which may be about records that it has not acknowledged.
+    pub(super) fn compaction(&self) -> CompactionProgress {
+        self.compaction
     }
 
     /// Whether the follower has said that it cannot take more at the moment.

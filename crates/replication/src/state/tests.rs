@@ -3,7 +3,9 @@
 mod commitment;
 mod deletion;
 mod fetching;
+mod log_start;
 mod membership;
+mod removal;
 mod roles;
 
 use std::collections::BTreeMap;
@@ -22,6 +24,11 @@ const ME: BrokerId = BrokerId(1);
 const TWO: BrokerId = BrokerId(2);
 const THREE: BrokerId = BrokerId(3);
 const LAG_MAX: Duration = Duration::from_secs(30);
+/// The verdict that empties a follower's log.
+const RESET: FetchVerdict = FetchVerdict::Diverged {
+    epoch: Some(LeaderEpoch(5)),
+    end_offset: Offset(0),
+};
 
 /// Broker `n` is registered with epoch `10 * n`; those in `fenced` are not eligible.
 #[derive(Default)]
@@ -184,6 +191,27 @@ impl Replica {
         };
         self.state
             .on_follower_fetch(from, broker_epoch, &fetch, &self.epochs, &facts)
+    }
+
+    /// A fetch of this leader epoch from a follower that holds `start..end`, all of the epoch before.
+    fn fetch_holding(&mut self, from: BrokerId, start: i64, end: i64) -> (FetchVerdict, Effects) {
+        let fetch = FollowerFetch {
+            leader_epoch: LeaderEpoch(5),
+            position: Position {
+                last_epoch: (start < end).then_some(LeaderEpoch(4)),
+                log_end: Offset(end),
+                durable: Offset(end),
+                log_start: Offset(start),
+            },
+        };
+        let facts = Facts {
+            log: self.log,
+            brokers: &self.cluster,
+            now: self.now,
+        };
+        self.state
+            .on_follower_fetch(from, epoch_of(from), &fetch, &self.epochs, &facts)
+            .unwrap()
     }
 
     /// A fetch with everything right, durable up to `end`.

@@ -83,9 +83,9 @@ impl Place {
         }
     }
 
-    /// Whether the conversation that goes on is the one that is wanted.
+    /// Whether both follow the same leadership.
     fn same_as(&self, other: &Self) -> bool {
-        (self.leader, self.leader_epoch, self.lane) == (other.leader, other.leader_epoch, other.lane)
+        (self.leader, self.leader_epoch) == (other.leader, other.leader_epoch)
     }
 }
 
@@ -132,6 +132,9 @@ impl Followers for FetcherManager {
         {
             let in_sync = new.in_sync;
             places.partitions.insert(partition, Place { in_sync, ..old });
+            if let Some(lanes) = places.leaders.get(&old.leader) {
+                lanes.send(old.lane, LaneCommand::SetMoving(partition, new.lane != old.lane));
+            }
             return;
         }
         places.partitions.remove(&partition);

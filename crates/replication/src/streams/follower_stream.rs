@@ -14,15 +14,15 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::SILENCE;
 use super::grpc::{self, LeaderMessages};
-use super::link::Link;
+use super::link::{LeaderChannel, Link};
 use super::moved::Moved;
 use super::ports::{FollowerPartitions, LocalBroker, Subscription};
 use super::stream_state::{FollowerStream, Lane, StreamMessage, Work};
 use super::timer::Timer;
 use super::under_way::UnderWay;
 use super::wire::{News, partition_to_wire};
+use super::{HEARTBEAT, SILENCE};
 use crate::Now;
 
 /// Bytes of batches that a lane holds at most, and one batch more: less than a stream's HTTP/2 window,
@@ -51,6 +51,8 @@ pub(super) enum LaneCommand {
     },
     /// Do not follow it here any more.
     Unassign(TopicPartition),
+    /// Whether the partition is to move to the other lane, as soon as that discards no batch in transit.
+    SetMoving(TopicPartition, bool),
 }
 
 /// A lane's wish: the partition belongs on the other one.
@@ -85,6 +87,7 @@ enum Done {
 }
 
 struct Connection {
+    channel: Arc<LeaderChannel>,
     inbound: LeaderMessages,
     outbound: mpsc::Sender<FollowerMessage>,
     /// The registration that it was opened under.
@@ -212,6 +215,9 @@ impl LaneTask {
                 self.assigned.remove(&partition);
                 self.state.unassign(partition);
             }
+            Event::Command(LaneCommand::SetMoving(partition, is_moving)) => {
+                self.state.set_moving(partition, is_moving, now);
+            }
             Event::Done(Done::Appended {
                 partition,
                 generation,
@@ -245,6 +251,9 @@ impl LaneTask {
     fn hear(&mut self, message: LeaderMessage, now: Now) {
         self.failures = 0;
         self.state.on_heard(now);
+        if message.heartbeat {
+            self.state.on_leader_idle(now);
+        }
         for data in message.data {
             match News::from_wire(data) {
                 Ok(news) => self.state.on_news(news, now),
@@ -279,7 +288,15 @@ impl LaneTask {
                 self.stream = Stream::Opening(self.open());
             }
             Stream::Up(connection) => {
+                if self.state.is_silent(now)
+                    && let Some(at) = connection.channel.last_read.get()
+                {
+                    // A large message may be arriving, on this lane or the other.
+                    self.state
+                        .on_heard(Now(at.duration_since(self.began).as_millis() as u64));
+                }
                 if self.state.is_silent(now) {
+                    self.context.link.discard(&connection.channel);
                     self.down(&Status::deadline_exceeded("the leader is silent"));
                 } else if self
                     .context
@@ -345,6 +362,7 @@ impl LaneTask {
 
     fn open(&self) -> BoxFuture<'static, Result<Box<Connection>, Status>> {
         let channel = self.context.link.channel(&self.context.partitions.image());
+        let link = Arc::clone(&self.context.link);
         let epoch = self.context.local.epoch();
         let hello = self.context.local.hello(self.context.link.leader());
         let catching_up = self.context.lane == Lane::CatchingUp;
@@ -364,11 +382,34 @@ impl LaneTask {
             outbound
                 .try_send(first)
                 .map_err(|_| Status::internal("the hello did not fit an empty channel"))?;
-            let opened = timeout(SILENCE, grpc::replicate(channel, ReceiverStream::new(messages)));
-            let inbound = opened
-                .await
-                .map_err(|_| Status::deadline_exceeded("the leader did not answer the hello"))??;
+            let began = Instant::now();
+            let mut opening = std::pin::pin!(grpc::replicate(
+                channel.channel.clone(),
+                ReceiverStream::new(messages)
+            ));
+            // On a slow link the response waits behind the other lane's batches.
+            let inbound = loop {
+                if let Ok(opened) = timeout(HEARTBEAT, &mut opening).await {
+                    break opened?;
+                }
+                if channel
+                    .last_read
+                    .get()
+                    .map_or(began, |at| at.max(began))
+                    .elapsed()
+                    >= SILENCE
+                {
+                    link.discard(&channel);
+                    return Err(Status::deadline_exceeded("the leader did not answer the hello"));
+                }
+                // Keeps the leader from ending the stream. If the queue is full, earlier ones do that.
+                let _ = outbound.try_send(FollowerMessage {
+                    heartbeat: true,
+                    ..Default::default()
+                });
+            };
             Ok(Box::new(Connection {
+                channel,
                 inbound,
                 outbound,
                 epoch,

@@ -8,6 +8,7 @@ use metadata::ClusterImage;
 use protocol::grpc::v1::replication_server::Replication;
 use protocol::grpc::v1::{FollowerMessage, LeaderMessage};
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
+use storage::CompactionProgress;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -183,6 +184,16 @@ impl LeaderView for View {
         };
         self.partitions
             .hear_condition(self.follower.id, partition, leader_epoch, condition);
+    }
+
+    fn on_compaction(
+        &self,
+        partition: TopicPartition,
+        leader_epoch: LeaderEpoch,
+        progress: CompactionProgress,
+    ) {
+        self.partitions
+            .on_compaction(self.follower.id, partition, leader_epoch, progress);
     }
 
     fn positions(&self, partition: TopicPartition) -> Result<Leading, ErrorCode> {

@@ -1,19 +1,29 @@
 //! The one connection to a leader's internal port that both lanes share.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::ClusterImage;
 use parking_lot::Mutex;
 use protocol::BrokerId;
 use tonic::transport::Channel;
-use transport::Dialer;
+use transport::{Dialer, LastRead};
 
 use super::lost_leaders::LostLeaders;
 use super::{CONNECTION_WINDOW_BYTES, FRAME_BYTES, STREAM_WINDOW_BYTES};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A channel to one address of the leader.
+///
+/// It has no HTTP/2 keep-alive, because on a slow link the response to a ping waits behind megabytes of batches.
+/// The lanes watch `last_read` instead, and [discard](Link::discard) a channel that is silent.
+#[derive(Debug)]
+pub(super) struct LeaderChannel {
+    address: String,
+    pub(super) channel: Channel,
+    pub(super) last_read: LastRead,
+}
 
 /// Why there is no connection to a leader.
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +47,7 @@ pub(super) struct Link {
     leader: BrokerId,
     dialer: Dialer,
     lost: LostLeaders,
-    channel: Mutex<Option<(String, Channel)>>,
+    channel: Mutex<Option<Arc<LeaderChannel>>>,
 }
 
 impl Link {
@@ -64,36 +74,40 @@ impl Link {
         self.lost.lost(self.leader);
     }
 
+    /// Makes the next stream use a new connection, unless the other lane has replaced `silent` already.
+    pub(super) fn discard(&self, silent: &Arc<LeaderChannel>) {
+        self.channel
+            .lock()
+            .take_if(|current| Arc::ptr_eq(current, silent));
+    }
+
     /// The connection, which is made, and made again, when it is needed.
-    pub(super) fn channel(&self, image: &ClusterImage) -> Result<Channel, LinkError> {
+    pub(super) fn channel(&self, image: &ClusterImage) -> Result<Arc<LeaderChannel>, LinkError> {
         let address = image
             .brokers
             .get(&self.leader)
             .map(|broker| broker.internal_address.clone())
             .ok_or(LinkError::NotRegistered(self.leader))?;
         let mut cached = self.channel.lock();
-        let channel = match &*cached {
-            Some((known, channel)) if *known == address => channel.clone(),
-            _ => {
-                let channel = open(&self.dialer, &address).map_err(|source| LinkError::Address {
-                    address: address.clone(),
-                    source,
-                })?;
-                *cached = Some((address, channel.clone()));
-                channel
-            }
-        };
-        Ok(channel)
+        if let Some(known) = cached.as_ref().filter(|known| known.address == address) {
+            return Ok(Arc::clone(known));
+        }
+        let channel =
+            open(&self.dialer, &address).map_err(|source| LinkError::Address { address, source })?;
+        Ok(Arc::clone(cached.insert(Arc::new(channel))))
     }
 }
 
-fn open(dialer: &Dialer, address: &str) -> Result<Channel, tonic::transport::Error> {
+fn open(dialer: &Dialer, address: &str) -> Result<LeaderChannel, tonic::transport::Error> {
     let endpoint = Dialer::endpoint(address)?
         .connect_timeout(CONNECT_TIMEOUT)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_frame_size(FRAME_BYTES)
-        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT);
-    Ok(dialer.connect_lazy(&endpoint))
+        .max_frame_size(FRAME_BYTES);
+    let last_read = LastRead::default();
+    Ok(LeaderChannel {
+        address: address.to_owned(),
+        channel: dialer.connect_lazy_monitored(&endpoint, last_read.clone()),
+        last_read,
+    })
 }

@@ -33,7 +33,7 @@ pub use ports::{FollowerPartitions, LeaderPartitions, LocalBroker, Subscription}
 
 /// How often each side lets the other hear from it at least.
 pub const HEARTBEAT: Duration = crate::sweep::TICK;
-/// After so long without a word from the other side a stream is given up.
+/// A follower gives a stream up after so long without a byte from the leader.
 pub const SILENCE: Duration = Duration::from_secs(3);
 /// HTTP/2 flow-control window of one stream, in bytes, for both ends. Credit is what bounds a stream;
 /// the window must not stop it earlier.

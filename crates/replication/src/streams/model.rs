@@ -72,6 +72,7 @@ impl Model {
             in_sync: true,
             lacks_room: self.lacks_room,
             position: self.position(),
+            compaction: storage::CompactionProgress::default(),
         }
     }
 
@@ -82,6 +83,7 @@ impl Model {
             log_end: Offset(self.leader.len() as i64),
             high_watermark: Offset(self.high_watermark as i64),
             log_start: Offset(self.leader_start as i64),
+            removal: storage::RemovalBounds::default(),
         }
     }
 

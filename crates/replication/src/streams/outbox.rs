@@ -108,6 +108,7 @@ mod tests {
             leader_epoch: LeaderEpoch(1),
             high_watermark: Offset::ZERO,
             log_start: Offset::ZERO,
+            removal: storage::RemovalBounds::default(),
             content,
         }
     }

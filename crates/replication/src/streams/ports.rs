@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use metadata::ClusterImage;
 use protocol::grpc::v1::InternalHello;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
+use storage::CompactionProgress;
 use tonic::Status;
 use transport::Dialer;
 
@@ -60,6 +61,16 @@ pub trait LeaderPartitions: Send + Sync {
         leader_epoch: LeaderEpoch,
         condition: FollowerCondition,
     );
+
+    /// A follower's report of its compaction, before the fetch that carries it.
+    fn on_compaction(
+        &self,
+        _from: BrokerId,
+        _partition: TopicPartition,
+        _leader_epoch: LeaderEpoch,
+        _progress: CompactionProgress,
+    ) {
+    }
 
     /// Where the partition stands, read as of one leader epoch.
     fn positions(&self, partition: TopicPartition) -> Result<Leading, ErrorCode>;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use metadata::ClusterImage;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
+use storage::CompactionProgress;
 
 use super::ports::{FollowerPartitions, LeaderPartitions, Subscription};
 use super::stream_state::{AppendWork, FollowerView, Mend, MendWork, ReadOrder};
@@ -45,6 +46,18 @@ impl LeaderPartitions for ReplicaManager {
         // Where there is no replica, the fetch is refused for it.
         if let Ok(replica) = self.partition(partition) {
             replica.on_follower_condition(from, leader_epoch, condition);
+        }
+    }
+
+    fn on_compaction(
+        &self,
+        from: BrokerId,
+        partition: TopicPartition,
+        leader_epoch: LeaderEpoch,
+        progress: CompactionProgress,
+    ) {
+        if let Ok(replica) = self.partition(partition) {
+            replica.on_follower_compaction(from, leader_epoch, progress);
         }
     }
 
@@ -107,6 +120,9 @@ impl FollowerPartitions for ReplicaManager {
         let Ok(replica) = self.partition(partition) else {
             return Box::pin(ready(false));
         };
+        if let Some(bounds) = append.removal {
+            replica.on_leader_removal_bounds(append.leader_epoch, bounds);
+        }
         replica.received(append.batches.len() as u64);
         let appending = replica.append_replicated(
             append.leader_epoch,

@@ -14,6 +14,8 @@ use protocol::grpc::v1::{FollowerMessage, InternalHello, PartitionFetch, Replica
 use protocol::{
     BrokerEpoch, BrokerId, ErrorCode, IncarnationId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition,
 };
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use tokio_stream::StreamExt as _;
@@ -25,7 +27,7 @@ use tonic::{Code, Status};
 use super::model::Model;
 use super::stream_state::{AppendWork, FollowerView, MendWork, ReadOrder};
 use super::{
-    FetcherManager, FollowerPartitions, LeaderPartitions, LeaderService, LocalBroker, Subscription,
+    FetcherManager, FollowerPartitions, LeaderPartitions, LeaderService, LocalBroker, SILENCE, Subscription,
     replication_server,
 };
 use crate::exchange::{
@@ -374,9 +376,7 @@ async fn a_leader_that_comes_back_is_followed_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_address_where_nobody_answers_is_given_up() {
     let mut pair = Pair::new();
-    let hole = tokio::net::TcpListener::bind("127.0.0.1:0")
-        .await
-        .expect("a free port");
+    let hole = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = hole.local_addr().expect("bound").to_string();
     pair.register(FOLLOWER, 1, "127.0.0.1:1");
     pair.register(LEADER, 1, &address);
@@ -386,6 +386,41 @@ async fn an_address_where_nobody_answers_is_given_up() {
     // It has been tried, and says nothing.
     let _silent = hole.accept().await.expect("the follower connects");
     pair.serve(None);
+    pair.partitions.wait_until_settled().await;
+}
+
+/// Forwards connections to `leader`, and its responses at `bytes_per_tick` per tenth of [`SILENCE`].
+async fn slow_link(listener: TcpListener, leader: SocketAddr, bytes_per_tick: usize) {
+    while let Ok((follower, _)) = listener.accept().await {
+        let (mut from_leader, mut to_leader) =
+            TcpStream::connect(leader).await.expect("it serves").into_split();
+        let (mut from_follower, mut to_follower) = follower.into_split();
+        tokio::spawn(async move { tokio::io::copy(&mut from_follower, &mut to_leader).await });
+        tokio::spawn(async move {
+            let (mut buffer, mut ticks) = (vec![0; bytes_per_tick], tokio::time::interval(SILENCE / 10));
+            while let Ok(read @ 1..) = from_leader.read(&mut buffer).await
+                && to_follower.write_all(&buffer[..read]).await.is_ok()
+            {
+                ticks.tick().await;
+            }
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_that_takes_longer_than_the_timeout_arrives() {
+    let mut pair = Pair::new();
+    pair.serve(None);
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    pair.register(LEADER, 1, &listener.local_addr().expect("bound").to_string());
+    let leader = pair.port.as_ref().expect("it serves").address;
+    // One HTTP/2 frame of 136 kB, which takes 14 ticks. The other lane's stream waits behind it.
+    tokio::spawn(slow_link(listener, leader, 10_000));
+    let all = partitions(2);
+    pair.partitions.produce(all[0], 2_000);
+    pair.partitions.produce(all[1], 1);
+    pair.follow(all[0], true);
+    pair.follow(all[1], false);
     pair.partitions.wait_until_settled().await;
 }
 

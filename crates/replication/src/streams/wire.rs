@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use protocol::grpc::v1;
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, StreamGeneration, TopicId, TopicPartition};
+use storage::{CompactionProgress, RemovalBounds};
 
 use crate::exchange::{FollowerFetch, Position};
 
@@ -20,6 +21,8 @@ pub struct Fetch {
     pub lacks_room: bool,
     /// The follower takes no records of the partition for now; positions are told all the same.
     pub paused: bool,
+    /// How far the follower has compacted.
+    pub compaction: CompactionProgress,
 }
 
 /// What a leader says about one partition, within one conversation.
@@ -35,6 +38,8 @@ pub struct News {
     pub high_watermark: Offset,
     /// The leader's first offset.
     pub log_start: Offset,
+    /// Which markers and tombstones the follower may remove.
+    pub removal: RemovalBounds,
     /// What is new.
     pub content: Content,
 }
@@ -150,6 +155,10 @@ impl Fetch {
             },
             lacks_room: message.lacks_room,
             paused: message.paused,
+            compaction: CompactionProgress {
+                compacted_to: offset_from("compacted_offset", message.compacted_offset)?,
+                wanted: offset_from("wanted_compacted_offset", message.wanted_compacted_offset)?,
+            },
         })
     }
 
@@ -167,6 +176,8 @@ impl Fetch {
             log_start_offset: position.log_start.get(),
             lacks_room: self.lacks_room,
             paused: self.paused,
+            compacted_offset: self.compaction.compacted_to.get(),
+            wanted_compacted_offset: self.compaction.wanted.get(),
         }
     }
 }
@@ -199,6 +210,11 @@ impl News {
             leader_epoch: leader_epoch_from(message.leader_epoch)?,
             high_watermark: offset_from("high_watermark", message.high_watermark)?,
             log_start: offset_from("log_start_offset", message.log_start_offset)?,
+            removal: RemovalBounds {
+                removable_below: offset_from("removable_below", message.removable_below)?,
+                removed_below: offset_from("removed_below", message.removed_below)?,
+                wanted: offset_from("wanted_compacted_offset", message.wanted_compacted_offset)?,
+            },
             content,
         })
     }
@@ -212,6 +228,9 @@ impl News {
             generation: self.generation.get(),
             high_watermark: self.high_watermark.get(),
             log_start_offset: self.log_start.get(),
+            removable_below: self.removal.removable_below.get(),
+            removed_below: self.removal.removed_below.get(),
+            wanted_compacted_offset: self.removal.wanted.get(),
             ..Default::default()
         };
         match self.content {
@@ -302,9 +321,12 @@ mod tests {
         fn news_round_trip(
             partition in partition(), content in content(), generation: u64,
             epoch in 0..i32::MAX, high_watermark in 0..i64::MAX, log_start in 0..i64::MAX,
+            removal in [0..i64::MAX, 0..i64::MAX, 0..i64::MAX],
         ) {
+            let [removable_below, removed_below, wanted] = removal.map(Offset);
             let news = News {
                 partition, content,
+                removal: RemovalBounds { removable_below, removed_below, wanted },
                 generation: StreamGeneration(generation),
                 leader_epoch: LeaderEpoch(epoch),
                 high_watermark: Offset(high_watermark),
@@ -317,6 +339,7 @@ mod tests {
         fn fetches_round_trip_or_are_refused(
             partition in partition(), generation: u64, epoch in 0..i32::MAX, last_epoch in epoch(),
             end in 0..1000_i64, durable in 0..1000_i64, start in 0..1000_i64, lacks_room: bool, paused: bool,
+            compacted_to in 0..i64::MAX, wanted in 0..i64::MAX,
         ) {
             let fetch = Fetch {
                 partition,
@@ -332,6 +355,7 @@ mod tests {
                 },
                 lacks_room,
                 paused,
+                compaction: CompactionProgress { compacted_to: Offset(compacted_to), wanted: Offset(wanted) },
             };
             let read = Fetch::from_wire(&fetch.to_wire());
             if durable > end || start > end {

@@ -11,7 +11,7 @@ use protocol::{
     },
 };
 
-use super::{offset_map::OffsetMap, survivors::Survivors, transactions::Marker};
+use super::{offset_map::OffsetMap, removal::RemovalBounds, survivors::Survivors, transactions::Marker};
 
 /// Bytes that a rewritten batch may take.
 const BATCH_MAX: usize = i32::MAX as usize;
@@ -40,6 +40,7 @@ pub(crate) struct Filter<'a> {
     pub(crate) now_ms: i64,
     /// Until when a tombstone stays that is met for the first time.
     pub(crate) horizon_ms: i64,
+    pub(crate) removal: RemovalBounds,
 }
 
 /// What is known of a batch before its records are looked at.
@@ -72,6 +73,8 @@ pub(crate) struct Filtered {
     pub(crate) records_kept: u64,
     /// Records that are not kept because they have no key.
     pub(crate) without_key: u64,
+    /// The delete horizon of the tombstones, or of the lone marker, that it still holds.
+    pub(crate) horizon_ms: Option<i64>,
 }
 
 /// What a first look at the records tells.
@@ -101,11 +104,15 @@ impl Filter<'_> {
         out: &mut Vec<u8>,
     ) -> Result<Filtered, FilterError> {
         let survey = self.survey(batch, header, standing)?;
+        let old_horizon = header.delete_horizon();
+        let horizon_ms = (survey.kept > 0 && (survey.tombstones || standing.lone_marker))
+            .then(|| old_horizon.unwrap_or(self.horizon_ms));
         let filtered = |fate| Filtered {
             fate,
             records_read: survey.read,
             records_kept: survey.kept,
             without_key: survey.without_key,
+            horizon_ms,
         };
         if survey.kept == 0 {
             if !standing.keep_empty {
@@ -118,9 +125,7 @@ impl Filter<'_> {
             out.extend_from_slice(batch);
             return Ok(filtered(Fate::Untouched));
         }
-        let old_horizon = header.delete_horizon();
-        let new_horizon =
-            ((survey.tombstones || standing.lone_marker) && old_horizon.is_none()).then_some(self.horizon_ms);
+        let new_horizon = horizon_ms.filter(|_| old_horizon.is_none());
         if survey.kept == survey.read && new_horizon.is_none() {
             out.extend_from_slice(batch);
             return Ok(filtered(Fate::Untouched));
@@ -196,11 +201,15 @@ impl Filter<'_> {
         let Some(key) = record.key else { return false };
         let is_newest = self.survivors.contains(offset)
             || self.map.get(key.of(bytes)).is_none_or(|newest| offset >= newest);
-        let expired = record.value.is_none()
-            && header
-                .delete_horizon()
-                .is_some_and(|horizon| horizon <= self.now_ms);
-        is_newest && !expired
+        is_newest && !(record.value.is_none() && self.may_remove(header, offset))
+    }
+
+    /// Whether the marker or tombstone at `offset` has expired, and no replica needs it any more.
+    pub(crate) fn may_remove(&self, header: &BatchHeader, offset: Offset) -> bool {
+        let has_expired = header
+            .delete_horizon()
+            .is_some_and(|horizon| horizon <= self.now_ms);
+        has_expired && self.removal.allows(offset)
     }
 }
 

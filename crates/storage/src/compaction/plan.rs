@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use protocol::Offset;
 
+use super::removal::RemovalBounds;
 use crate::{format::MAX_RELATIVE, log_config::LogConfig};
 
 /// Segments that are cleaned into one, at most: each has its file open while it is replaced.
@@ -69,6 +70,10 @@ pub struct Dirtiness {
     pub cleanable_bytes: u64,
     /// `max.compaction.lag.ms` is over for a dirty record.
     pub overdue: bool,
+    /// Which markers and tombstones the cleaning may remove.
+    pub(crate) removal: RemovalBounds,
+    /// The removal of markers or tombstones needs this cleaning, here or on another replica.
+    pub(crate) is_needed_for_removal: bool,
 }
 
 impl Dirtiness {
@@ -82,9 +87,35 @@ impl Dirtiness {
         }
     }
 
-    /// Whether a cleaning is due, by `min.cleanable.dirty.ratio` and `max.compaction.lag.ms`.
+    /// Whether a cleaning is due, by `min.cleanable.dirty.ratio` and `max.compaction.lag.ms`, or for a removal.
     pub fn is_due(&self, config: &LogConfig) -> bool {
-        self.cleanable_bytes > 0 && (self.overdue || self.ratio() > config.min_cleanable_dirty_ratio)
+        self.is_needed_for_removal
+            || self.cleanable_bytes > 0 && (self.overdue || self.ratio() > config.min_cleanable_dirty_ratio)
+    }
+
+    /// Adds the removal of markers and tombstones, which must also happen in an idle log. `expired_below`: the end
+    /// of those that this log still holds, once all of them have expired.
+    pub(crate) fn with_removal(
+        mut self,
+        removal: RemovalBounds,
+        expired_below: Option<Offset>,
+        config: &LogConfig,
+    ) -> Self {
+        self.removal = removal;
+        if self.is_due(config) {
+            return self;
+        }
+        if self.first_dirty < removal.wanted && removal.wanted <= self.first_uncleanable {
+            self.is_needed_for_removal = true;
+        } else if expired_below.is_some_and(|end| end <= removal.removable_below)
+            && self.first_dirty <= self.first_uncleanable
+        {
+            // The dirty part is left out: its tombstones would ask for the next cleaning, whatever the dirty ratio.
+            self.is_needed_for_removal = true;
+            self.first_uncleanable = self.first_dirty;
+            self.cleanable_bytes = 0;
+        }
+        self
     }
 }
 
@@ -125,6 +156,8 @@ pub(crate) fn assess(sealed: &[SegmentFacts], bounds: &Bounds, config: &LogConfi
             0
         },
         overdue,
+        removal: RemovalBounds::default(),
+        is_needed_for_removal: false,
     }
 }
 

@@ -145,6 +145,7 @@ impl CachedRead {
             log: Arc::clone(&self.log),
             generation: self.generation,
             segment: Arc::clone(&self.segment),
+            verified: bytes.clone(),
             bytes,
         };
         Some((Records::File(range), next))

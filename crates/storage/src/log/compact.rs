@@ -7,6 +7,7 @@
 mod cleaning;
 mod first_dirty;
 mod output;
+mod removal_checkpoint;
 mod swap;
 #[cfg(test)]
 mod tests;
@@ -19,12 +20,13 @@ use std::{
 use protocol::Offset;
 
 pub(super) use first_dirty::FirstDirty;
+pub(super) use removal_checkpoint::RemovalCheckpoint;
 pub(super) use swap::complete as complete_swaps;
 
 use super::Log;
 use crate::{
     compaction::{
-        Dirtiness, FilterError, Throttle,
+        CompactionProgress, Dirtiness, FilterError, RemovalBounds, Throttle,
         plan::{self, Bounds, SegmentFacts},
     },
     error::StorageError,
@@ -112,13 +114,47 @@ impl Log {
         }
     }
 
+    /// What this replica reports to its leader. `wanted` is as of the last [`Log::dirtiness`]. Not blocking.
+    pub fn compaction_progress(&self) -> CompactionProgress {
+        let compacted_to = self.first_dirty_offset().unwrap_or(Offset::ZERO);
+        let expired_below = self.removals.expired_below().unwrap_or(Offset::ZERO);
+        CompactionProgress {
+            compacted_to,
+            wanted: expired_below.min(compacted_to),
+        }
+    }
+
+    /// The highest [`RemovalBounds::removed_below`] that a cleaning of this log was given. Not blocking.
+    pub fn removed_below(&self) -> Offset {
+        self.removals.removed_below()
+    }
+
+    /// Rolls if the active segment holds offsets below `offset`, so that they can be compacted.
+    pub(crate) fn roll_if_active_below(&self, offset: Offset, now_ms: i64) -> Result<(), StorageError> {
+        if self.active().base() < offset {
+            self.roll(now_ms)?;
+        }
+        Ok(())
+    }
+
     /// How dirty the log is. Nothing from `stable` on counts, the high watermark, and nothing from the last stable
-    /// offset on. `now_ms` is ms since 1970.
-    pub fn dirtiness(&self, stable: Offset, now_ms: i64) -> Result<Dirtiness, StorageError> {
+    /// offset on. `removal` limits which markers and tombstones the cleaning removes. `now_ms` is ms since 1970.
+    pub fn dirtiness(
+        &self,
+        stable: Offset,
+        removal: RemovalBounds,
+        now_ms: i64,
+    ) -> Result<Dirtiness, StorageError> {
         self.check_open()?;
         // The generation comes before anything else is looked at: whatever is cut from there on, `compact`
         // notices.
-        self.unless_crossed(|generation| self.dirtiness_at(generation, stable, now_ms))
+        let dirtiness = self.unless_crossed(|generation| self.dirtiness_at(generation, stable, now_ms))?;
+        self.removals.set_time(now_ms);
+        let expired_below = self
+            .removals
+            .expired_below()
+            .map(|end| end.min(dirtiness.first_dirty));
+        Ok(dirtiness.with_removal(removal, expired_below, &self.config()))
     }
 
     fn dirtiness_at(&self, generation: u64, stable: Offset, now_ms: i64) -> Result<Dirtiness, StorageError> {
@@ -164,7 +200,13 @@ impl Log {
         let generation = dirtiness.generation;
         let first = |log: &Self| log.segments.load()[0].base();
         let began_with = first(self);
-        let done = cleaning::run(self, dirtiness, now_ms, resources).map_err(|error| {
+        {
+            let _structure = self.structure.lock();
+            self.check_open()?;
+            self.removals
+                .raise_removed_below(&self.files.dir(), dirtiness.removal.removed_below)?;
+        }
+        let (done, pending) = cleaning::run(self, dirtiness, now_ms, resources).map_err(|error| {
             // What fails for want of files that were taken away says nothing about the log.
             let trimmed = || first(self) != began_with;
             let interrupted = match &error {
@@ -183,6 +225,7 @@ impl Log {
         let _structure = self.structure.lock();
         if self.generation() == generation {
             self.first_dirty.advance(&self.files.dir(), done.cleaned_to)?;
+            self.removals.set_pending(&self.files.dir(), pending)?;
         }
         Ok(done)
     }

@@ -10,8 +10,11 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{Log, page_cache::read_if_cached};
-use crate::segment::Segment;
+use super::{Log, page_cache::read_if_cached, verified::SegmentVersion};
+use crate::{scan::Scanner, segment::Segment};
+
+/// How much is verified at once after a page cache miss, rounded up to whole batches.
+const VERIFY_BYTES: u64 = 1 << 20;
 
 /// Whole batches, back to back, wherever they are.
 #[derive(Clone, Debug)]
@@ -46,6 +49,8 @@ pub struct FileRange {
     pub(super) generation: u64,
     pub(super) segment: Arc<Segment>,
     pub(super) bytes: Range<u64>,
+    /// Whole batches whose cached pages are known to be sound. It starts at or before `bytes`.
+    pub(super) verified: Range<u64>,
 }
 
 impl FileRange {
@@ -54,16 +59,22 @@ impl FileRange {
         (self.bytes.end - self.bytes.start) as usize
     }
 
-    /// Sends up to `max` bytes and returns how many. `None`: the file has been closed or its pages are gone, and
-    /// [`FileRange::read`] has to get them. Not blocking, unless the socket is.
+    /// Sends up to `max` bytes and returns how many. `None`: the file is closed or being cut, or its pages are gone or
+    /// not verified, and [`FileRange::read`] has to get them. Not blocking, unless the socket is.
     pub fn send(&mut self, socket: BorrowedFd<'_>, max: usize) -> io::Result<Option<usize>> {
-        let len = self.remaining().min(max);
+        let len = (self.verified.end.saturating_sub(self.bytes.start) as usize).min(max);
+        if len == 0 && self.remaining().min(max) > 0 {
+            return Ok(None);
+        }
         let ends = [self.bytes.start, self.bytes.start + len.saturating_sub(1) as u64];
         let is_cached = |file: &Arc<File>| {
             ends.iter()
                 .all(|&at| read_if_cached(file, at, &mut [0]).is_some())
         };
         let Some(file) = self.segment.file_if_open().filter(is_cached) else {
+            return Ok(None);
+        };
+        let Some(_sending) = self.segment.begin_sending(self.bytes.start + len as u64) else {
             return Ok(None);
         };
         self.check_generation()?;
@@ -73,14 +84,41 @@ impl FileRange {
         }
     }
 
-    /// Takes up to `max` bytes the plain way. Blocks.
+    /// Takes up to `max` bytes the plain way. They may come from the disk, so their batches are verified again. Blocks.
     pub fn read(&mut self, max: usize) -> io::Result<Bytes> {
-        let mut buffer = vec![0; self.remaining().min(max)];
         let file = self.segment.file().map_err(io::Error::other)?;
-        file.read_exact_at(&mut buffer, self.bytes.start)?;
+        let mut buffer = vec![0; self.remaining().min(max)];
+        let verified = self.verify(&file, self.bytes.start + VERIFY_BYTES.max(buffer.len() as u64));
+        let read = verified.and_then(|()| file.read_exact_at(&mut buffer, self.bytes.start));
+        // A truncation also explains what looks like damage.
         self.check_generation()?;
+        read?;
         self.bytes.start += buffer.len() as u64;
         Ok(buffer.into())
+    }
+
+    /// Checks the batches from the one that is being sent up to the one that holds `until`.
+    fn verify(&mut self, file: &File, until: u64) -> io::Result<()> {
+        let version = SegmentVersion {
+            segment: self.segment.id(),
+            generation: self.generation,
+        };
+        // Other readers must not trust pages that this one brings back from the disk.
+        self.log.verified.lock().forget(version);
+        let mut scanner = Scanner::new(file, self.verified.start, self.bytes.end);
+        self.verified.end = self.verified.start;
+        while scanner.position() < until.min(self.bytes.end) {
+            if let Err(error) = scanner.next_verified() {
+                return Err(io::Error::other(
+                    self.segment.scan_error(error, scanner.position()),
+                ));
+            }
+            if scanner.position() <= self.bytes.start {
+                self.verified.start = scanner.position();
+            }
+            self.verified.end = scanner.position();
+        }
+        Ok(())
     }
 
     fn check_generation(&self) -> io::Result<()> {

@@ -100,7 +100,7 @@ impl Log {
             opened.report.lost |= loss::is_noted(dir)?;
         }
         opened.epochs_changed |= opened.epochs.truncate_from_end(opened.tail.end);
-        opened.epochs_changed |= opened.epochs.truncate_from_start(start);
+        opened.epochs_changed |= opened.epochs.follow_log_start(start, opened.tail.end);
 
         let end = opened.tail.end;
         let unsynced = opened
@@ -133,6 +133,7 @@ impl Log {
             own_checkpoint,
             is_alone: options.is_alone,
             first_dirty: compact::FirstDirty::open(dir)?,
+            removals: compact::RemovalCheckpoint::open(dir, end)?,
             generation: AtomicU64::new(0),
             epochs: RwLock::new(opened.epochs),
             producers: Mutex::new(opened.producers),

@@ -25,6 +25,15 @@ pub(super) fn read_if_cached(file: &File, position: u64, buffer: &mut [u8]) -> O
     (read == Ok(buffer.len())).then_some(())
 }
 
+/// Drops the page that holds `position` from the page cache, and returns whether it is gone. The kernel keeps a page
+/// that is dirty, or that a socket refers to. A file system that cannot tell is never read by `sendfile`.
+pub(crate) fn try_evict(file: &File, position: u64) -> bool {
+    let start = position / STEP_BYTES * STEP_BYTES;
+    // If the advice fails, the page stays and the read finds it.
+    let _ = fadvise(file, start, NonZeroU64::new(STEP_BYTES), Advice::DontNeed);
+    read_if_cached(file, position, &mut [0]).is_none()
+}
+
 /// How far the active segment's pages have been given back.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Evicted {

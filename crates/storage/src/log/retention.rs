@@ -114,6 +114,36 @@ impl Log {
         Ok(count)
     }
 
+    /// Moves the log's start to `offset` if retention keeps no record below it, even inside a segment. `offset` is
+    /// at most the high watermark.
+    pub(crate) fn delete_if_expired(&self, now_ms: Option<i64>, offset: Offset) -> Result<(), StorageError> {
+        let config = self.config.load_full();
+        let segments = self.segments.load();
+        let holder = Self::segment_index(&segments, offset);
+        let Some(at) = holder.filter(|_| config.delete && offset > self.log_start_offset()) else {
+            return Ok(());
+        };
+        let mut is_expired = false;
+        if let Some(limit) = config.retention_bytes {
+            let position = segments[at].with_indexes(|indexes| indexes.position_for(offset))?;
+            let kept: u64 = segments[at..].iter().map(|segment| segment.size()).sum();
+            is_expired = kept.saturating_sub(position) >= limit;
+        }
+        if !is_expired && let Some((retention_ms, now_ms)) = config.retention_ms().zip(now_ms) {
+            let first_kept = self.offset_for_timestamp(now_ms.saturating_sub(retention_ms).max(0))?;
+            is_expired = first_kept.is_none_or(|found| found.offset >= offset);
+            for segment in segments.iter().take_while(|segment| segment.base() < offset) {
+                // The search skips records without a timestamp.
+                is_expired = is_expired && segment.newest()?.is_some();
+            }
+        }
+        drop(segments);
+        if is_expired {
+            self.advance_log_start(offset)?;
+        }
+        Ok(())
+    }
+
     /// Removes the files of segments that were deleted `file.delete.delay.ms` ago. Returns how many
     /// files went. A [`LogManager`](crate::LogManager) sees to it for its logs; of any other, its owner does.
     pub fn remove_deleted(&self) -> usize {
@@ -182,7 +212,8 @@ impl Log {
     /// from the list: they are the caller's to [`Self::discard`]. Memory only; the caller holds the structure
     /// lock too.
     fn lift_start(&self, writer: &mut Writer, offset: Offset) -> SegmentList {
-        if offset <= self.log_start_offset() {
+        // A segment may have been rolled after the start had reached its end, as on followers.
+        if offset < self.log_start_offset() {
             return Vec::new();
         }
         let segments = self.segments.load_full();
@@ -191,7 +222,10 @@ impl Log {
             .take_while(|pair| pair[1].base() <= offset)
             .count();
         self.start.store(offset.0, Ordering::Release);
-        writer.epochs_dirty |= self.epochs.write().truncate_from_start(offset);
+        writer.epochs_dirty |= self
+            .epochs
+            .write()
+            .follow_log_start(offset, self.log_end_offset());
         let (gone, kept) = segments.split_at(gone);
         if !gone.is_empty() {
             self.segments.store(Arc::new(SegmentList::from(kept)));

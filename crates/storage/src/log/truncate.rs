@@ -13,7 +13,8 @@ use crate::{
 impl Log {
     /// Removes every batch that holds `offset` or a later one, and forgets the epochs that began there.
     /// Durable on return: a batch that was truncated never comes back, whatever is appended in its
-    /// place. Needs room for a small file: on a full disk it fails and has changed nothing.
+    /// place. Needs room for a small file, and for a copy of the cut segment while
+    /// a socket holds the bytes at the cut. On a full disk it fails and has changed nothing.
     pub fn truncate_to(&self, offset: Offset) -> Result<(), StorageError> {
         let _structure = self.structure.lock();
         let mut writer = self.writer.lock();
@@ -32,7 +33,7 @@ impl Log {
         };
         let target = Arc::clone(&segments[at]);
         // All that can fail without consequence comes first.
-        let file = target.hold_for_write()?;
+        target.hold_for_write()?;
         let directory = disk::open(&self.files.dir())?;
         let cut = find_cut(&target, offset, self.config.load().index_interval_bytes)?;
         let end = if cut.position == 0 { target.base() } else { cut.end };
@@ -43,6 +44,7 @@ impl Log {
             self.producers_as_of(end)?
         };
         let gone: SegmentList = segments[at + 1..].to_vec();
+        let shortening = target.prepare_shortening(cut.position)?;
         self.first_dirty.void_above(&self.files.dir(), end)?;
         self.tell_before_end(end)?;
 
@@ -66,8 +68,8 @@ impl Log {
         let shortened = remove_segments(gone.iter().rev())
             .and_then(|()| self.remove_snapshots_above(end))
             .and_then(|()| disk::sync_open_dir(&directory, &self.files.dir()))
-            .and_then(|()| disk::set_len(&file, &path, cut.position))
-            .and_then(|()| disk::sync_data(&file, &path))
+            .and_then(|()| shortening.apply())
+            .and_then(|()| disk::sync_data(&*target.hold_for_write()?, &path))
             // Of an active segment memory tells what was aborted.
             .and_then(|()| disk::remove(&target.path(FileKind::TransactionIndex)));
         shortened.map_err(|error| self.fail(&error))

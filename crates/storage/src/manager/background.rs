@@ -12,7 +12,12 @@ use parking_lot::{Condvar, Mutex};
 use protocol::{Offset, TopicPartition};
 
 use super::{LogManager, Monotonic, deletion_clock::wall_clock_ms, directory::DataDirectory, remover};
-use crate::flush::{FlushFailed, FlushListener};
+use crate::{
+    compaction::RemovalBounds,
+    error::StorageError,
+    flush::{FlushFailed, FlushListener},
+    log::Log,
+};
 
 /// How often logs are asked whether a flush by `flush.ms` is due: the precision of that setting.
 const SETTLING_INTERVAL: Duration = Duration::from_secs(1);
@@ -115,11 +120,22 @@ struct Schedule {
     retention: Monotonic,
 }
 
-pub(super) type HighWatermark = dyn Fn(TopicPartition) -> Option<Offset> + Send + Sync;
+/// How far retention and compaction may go in one log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CleanupBounds {
+    /// Nothing at or above it is compacted.
+    pub high_watermark: Offset,
+    /// Retention deletes nothing at or above it.
+    pub delete_below: Offset,
+    /// Which markers and tombstones compaction may remove.
+    pub removal: RemovalBounds,
+}
+
+pub(super) type BoundsLookup = dyn Fn(TopicPartition) -> Option<CleanupBounds> + Send + Sync;
 
 struct Upkeep {
     manager: Weak<LogManager>,
-    high_watermark: Arc<HighWatermark>,
+    bounds: Arc<BoundsLookup>,
     started: Monotonic,
     schedule: Schedule,
 }
@@ -134,18 +150,18 @@ impl fmt::Debug for Upkeep {
 
 impl LogManager {
     /// Starts the upkeep thread, the remover and the cleaners, which end with [`LogManager::close`] or with the
-    /// manager. Retention and compaction never touch what is at or above what `high_watermark` says of a
-    /// partition, and nothing where it says `None`. A second call does nothing. The error is that of a
+    /// manager. Retention and compaction stay within the `bounds` of a
+    /// partition, and leave it alone if there are none. A second call does nothing. The error is that of a
     /// system that gives no thread.
     pub fn background(
         self: &Arc<Self>,
-        high_watermark: impl Fn(TopicPartition) -> Option<Offset> + Send + Sync + 'static,
+        bounds: impl Fn(TopicPartition) -> Option<CleanupBounds> + Send + Sync + 'static,
     ) -> io::Result<()> {
         let now = Monotonic::now();
-        let high_watermark: Arc<HighWatermark> = Arc::new(high_watermark);
+        let bounds: Arc<BoundsLookup> = Arc::new(bounds);
         let upkeep = Upkeep {
             manager: Arc::downgrade(self),
-            high_watermark: Arc::clone(&high_watermark),
+            bounds: Arc::clone(&bounds),
             started: now,
             schedule: Schedule {
                 probe: now,
@@ -161,12 +177,18 @@ impl LogManager {
         self.remover
             .thread
             .start("ottla-log-remover", move |signal| remover::run(&manager, signal))?;
-        self.start_cleaners(high_watermark)
+        self.start_cleaners(bounds)
+    }
+
+    /// Moves the start of `log` to `offset`, which is at most its high watermark, if retention keeps no record
+    /// below it. Blocks on the disk.
+    pub fn delete_if_expired(&self, log: &Log, offset: Offset) -> Result<(), StorageError> {
+        log.delete_if_expired(self.config.deletion_clock.now_ms(), offset)
     }
 
     /// Deletes what retention no longer keeps and forgets producers that were idle for too long.
     /// `even_ms` is the time of any evenly running clock.
-    pub(super) fn expire(&self, even_ms: i64, high_watermark: &HighWatermark) {
+    pub(super) fn expire(&self, even_ms: i64, bounds: &BoundsLookup) {
         let now_ms = self.config.deletion_clock.now_ms();
         for (partition, log) in self.logs() {
             log.expire_producers(even_ms, self.config.producer_expiration);
@@ -175,10 +197,10 @@ impl LogManager {
             {
                 tracing::warn!(log = %log.dir().display(), %error, "roll failed");
             }
-            let Some(upper) = high_watermark(partition) else {
+            let Some(CleanupBounds { delete_below, .. }) = bounds(partition) else {
                 continue;
             };
-            match log.delete_expired(now_ms, upper) {
+            match log.delete_expired(now_ms, delete_below) {
                 Ok(0) => {}
                 Ok(segments) => {
                     tracing::info!(log = %log.dir().display(), segments, log_start = %log.log_start_offset(), "retention");
@@ -251,7 +273,7 @@ impl Upkeep {
         }
         if self.schedule.retention <= now {
             let even_ms = now.duration_since(self.started).as_millis();
-            manager.expire(i64::try_from(even_ms).unwrap_or(i64::MAX), &*self.high_watermark);
+            manager.expire(i64::try_from(even_ms).unwrap_or(i64::MAX), &*self.bounds);
             self.schedule.retention = next_round(now, manager.config.retention_interval);
         }
         if self.schedule.settling <= now {

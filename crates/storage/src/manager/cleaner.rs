@@ -19,11 +19,11 @@ use std::{
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use protocol::{Offset, TopicPartition};
+use protocol::TopicPartition;
 
 use super::{
     LogManager, Monotonic,
-    background::{HighWatermark, Signal},
+    background::{BoundsLookup, CleanupBounds, Signal},
 };
 use crate::{
     compaction::{Dirtiness, Throttle},
@@ -93,11 +93,11 @@ pub(super) struct Cleaners {
     stopping: AtomicBool,
     state: Mutex<State>,
     threads: Mutex<BTreeMap<usize, JoinHandle<()>>>,
-    high_watermark: OnceLock<Bound>,
+    bounds: OnceLock<Bound>,
 }
 
 /// Up to where a log may be cleaned.
-struct Bound(Arc<HighWatermark>);
+struct Bound(Arc<BoundsLookup>);
 
 impl std::fmt::Debug for Bound {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -170,7 +170,7 @@ impl Cleaners {
                 last_run: Instant::now(),
             }),
             threads: Mutex::default(),
-            high_watermark: OnceLock::new(),
+            bounds: OnceLock::new(),
         }
     }
 
@@ -228,8 +228,8 @@ impl LogManager {
             .collect()
     }
 
-    pub(super) fn start_cleaners(self: &Arc<Self>, high_watermark: Arc<HighWatermark>) -> io::Result<()> {
-        let _ = self.cleaners.high_watermark.set(Bound(high_watermark));
+    pub(super) fn start_cleaners(self: &Arc<Self>, bounds: Arc<BoundsLookup>) -> io::Result<()> {
+        let _ = self.cleaners.bounds.set(Bound(bounds));
         self.spawn_cleaners()
     }
 
@@ -237,7 +237,7 @@ impl LogManager {
     fn spawn_cleaners(self: &Arc<Self>) -> io::Result<()> {
         let mut threads = self.cleaners.threads.lock();
         let config = self.cleaners.config.load();
-        if self.cleaners.high_watermark.get().is_none()
+        if self.cleaners.bounds.get().is_none()
             || !config.enabled
             || self.cleaners.stopping.load(Ordering::Acquire)
         {
@@ -272,13 +272,13 @@ impl LogManager {
     }
 
     /// Compacts the dirtiest log that is due, if there is one. Returns whether there was.
-    pub(super) fn clean_dirtiest(&self, high_watermark: &HighWatermark) -> bool {
+    pub(super) fn clean_dirtiest(&self, bounds: &BoundsLookup) -> bool {
         self.cleaners.state.lock().last_run = Instant::now();
         // What it removes, it removes for its age too: tombstones, and what they have deleted.
         let Some(now_ms) = self.config.deletion_clock.now_ms() else {
             return false;
         };
-        let Some(chosen) = self.take_dirtiest(now_ms, high_watermark) else {
+        let Some(chosen) = self.take_dirtiest(now_ms, bounds) else {
             return false;
         };
         let cleaned = caught(|| self.clean(&chosen.log, &chosen.dirtiness, now_ms));
@@ -322,7 +322,7 @@ impl LogManager {
     }
 
     /// Reserves the dirtiest log that is due for the calling thread.
-    fn take_dirtiest(&self, now_ms: i64, high_watermark: &HighWatermark) -> Option<Chosen> {
+    fn take_dirtiest(&self, now_ms: i64, bounds: &BoundsLookup) -> Option<Chosen> {
         let (mut dirtiest, mut largest): (Option<Chosen>, _) = (None, 0.0_f64);
         for (partition, log) in self.logs() {
             if !log.config().compact || log.has_failed() || self.is_moving(partition) {
@@ -331,7 +331,7 @@ impl LogManager {
             // Before it is asked anything: what is found out is about the log as it is now.
             let subject = Subject::of(&log);
             let may_clean = self.cleaners.state.lock().may_clean(&partition, &log);
-            let dirtiness = match caught(|| dirtiness_of(&log, now_ms, high_watermark(partition))) {
+            let dirtiness = match caught(|| dirtiness_of(&log, now_ms, bounds(partition))) {
                 Ok(Some(dirtiness)) => dirtiness,
                 Ok(None) => continue,
                 Err(error) => {
@@ -405,12 +405,29 @@ impl LogManager {
 }
 
 /// How dirty a log is; `None` where nobody can say up to where it may be cleaned.
-fn dirtiness_of(log: &Log, now_ms: i64, stable: Option<Offset>) -> Result<Option<Dirtiness>, CompactError> {
+fn dirtiness_of(
+    log: &Log,
+    now_ms: i64,
+    bounds: Option<CleanupBounds>,
+) -> Result<Option<Dirtiness>, CompactError> {
     if let Err(error) = log.roll_if_due(now_ms) {
         tracing::debug!(log = %log.dir().display(), %error, "roll failed");
     }
-    let Some(stable) = stable else { return Ok(None) };
-    Ok(Some(log.dirtiness(stable, now_ms)?))
+    let Some(CleanupBounds {
+        high_watermark,
+        removal,
+        ..
+    }) = bounds
+    else {
+        return Ok(None);
+    };
+    // Replicas roll at different offsets: this one's active segment may hold what another has compacted.
+    if removal.wanted <= high_watermark
+        && let Err(error) = log.roll_if_active_below(removal.wanted, now_ms)
+    {
+        tracing::debug!(log = %log.dir().display(), %error, "roll failed");
+    }
+    Ok(Some(log.dirtiness(high_watermark, removal, now_ms)?))
 }
 
 /// Makes an error of a panic: it must cost neither the thread nor the other logs their cleaning. The log
@@ -434,10 +451,10 @@ fn run(manager: &Weak<LogManager>, signal: &Signal, index: usize) {
         if manager.retire_cleaner(index) {
             return;
         }
-        let Some(Bound(high_watermark)) = manager.cleaners.high_watermark.get() else {
+        let Some(Bound(bounds)) = manager.cleaners.bounds.get() else {
             return;
         };
-        let worked = manager.clean_dirtiest(&**high_watermark);
+        let worked = manager.clean_dirtiest(&**bounds);
         if manager.cleaners.stopping.load(Ordering::Acquire) {
             return;
         }

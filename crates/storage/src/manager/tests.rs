@@ -125,3 +125,12 @@ fn wait_until(what: &str, condition: impl Fn() -> bool) {
         std::thread::park_timeout(Duration::from_millis(2));
     }
 }
+
+/// The bounds of a log without other replicas.
+fn committed_below(offset: i64) -> CleanupBounds {
+    CleanupBounds {
+        high_watermark: Offset(offset),
+        delete_below: Offset(offset),
+        removal: crate::RemovalBounds::UNREPLICATED,
+    }
+}

@@ -9,8 +9,8 @@ use tonic::Status;
 use super::chunks::Chunks;
 
 /// What a leader's message may take, in bytes. Messages are packed to 1 MiB, but one batch is never
-/// split, and a topic's `max.message.bytes` may allow what a produce request of 100 MiB can carry.
-const MESSAGE_BYTES: usize = 101 << 20;
+/// split, and the limits on its size are the leader's and may have changed. Only its 32-bit length bounds it.
+const MESSAGE_BYTES: usize = i32::MAX as usize + (1 << 20);
 const PREFIX_BYTES: usize = 5;
 const UNCOMPRESSED: u8 = 0;
 /// The numbers of `LeaderMessage.data` and `PartitionData.batches`.

@@ -177,3 +177,10 @@ async fn either_end_may_be_the_generated_one() {
         }
     }
 }
+
+#[test]
+fn the_largest_possible_batch_is_waited_for() {
+    let mut decoder = Decoder::default();
+    decoder.push(Bytes::from_static(&[0, 0x80, 0, 0, 0x40]));
+    assert!(matches!(decoder.next(), Ok(None)));
+}

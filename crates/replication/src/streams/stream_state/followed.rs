@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use protocol::batch::{BatchError, BatchHeader};
 use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration};
+use storage::{CompactionProgress, RemovalBounds};
 
 use super::work::Mend;
 use crate::Now;
@@ -53,6 +54,12 @@ pub(super) struct Followed {
     pub(super) paused: bool,
     /// When it is looked at whether that is over.
     pub(super) looks_at: Option<Now>,
+    /// The last report of compaction to the leader.
+    pub(super) compaction: CompactionProgress,
+    /// The leader's latest bounds.
+    removal: RemovalBounds,
+    /// The bounds that the replica was last given in this conversation.
+    pub(super) applied_removal: Option<RemovalBounds>,
     /// It stands in the queue of those to tell the leader about.
     pub(super) queued: bool,
     /// Positions that wait for the appends under way.
@@ -81,6 +88,9 @@ impl Followed {
             lacks_room: false,
             paused: false,
             looks_at: None,
+            compaction: CompactionProgress::default(),
+            removal: RemovalBounds::default(),
+            applied_removal: None,
             queued: false,
             held: None,
             behind: true,
@@ -102,10 +112,32 @@ impl Followed {
         self.diverged_at = None;
     }
 
+    /// The leader's bounds, unless the replica has them already.
+    pub(super) fn take_removal(&mut self) -> Option<RemovalBounds> {
+        (self.applied_removal.replace(self.removal) != Some(self.removal)).then_some(self.removal)
+    }
+
+    /// Whether the log is empty at an offset above the leader's log start, and provably not in sync. Leaders of
+    /// older releases do not reset such a follower: they reject it until their log has passed it, and then accept it.
+    fn is_empty_above_leader_start(&self, news: &News) -> bool {
+        let is_out_of_sync = match news.content {
+            Content::Over(code) => code == ErrorCode::OffsetOutOfRange,
+            Content::Batches { .. } | Content::Positions => news.high_watermark > self.expected,
+            Content::Diverged { .. } => false,
+        };
+        is_out_of_sync && self.told.log_start == self.expected && news.log_start < self.expected
+    }
+
     /// Whether news of this conversation can be taken; where not, what follows its end.
     pub(super) fn judge(&mut self, news: &News) -> Result<(), After> {
         if news.leader_epoch != self.leader_epoch {
             return Err(After::Rest);
+        }
+        if self.is_empty_above_leader_start(news) {
+            return Err(After::Mend(Mend::Truncate {
+                epoch: None,
+                end_offset: news.log_start,
+            }));
         }
         match &news.content {
             Content::Over(ErrorCode::OffsetOutOfRange) if news.log_start > self.expected => {
@@ -141,6 +173,7 @@ impl Followed {
             }
             Content::Positions => {}
         }
+        self.removal = news.removal;
         self.behind = news.high_watermark > self.expected;
         Ok(())
     }
@@ -159,4 +192,48 @@ fn batches_end(batches: &[u8], base: Offset) -> Result<Offset, BatchError> {
         rest = &rest[header.size..];
     }
     Ok(end)
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::{PartitionIndex, TopicId, TopicPartition};
+
+    use super::*;
+
+    /// What a follower whose log is empty at offset 100 does about news from a leader whose log starts at 0.
+    fn empty_follower_receives(content: Content, high_watermark: i64) -> Result<(), After> {
+        let mut followed = Followed::new(LeaderEpoch(1), StreamGeneration(1));
+        (followed.expected, followed.told.log_start) = (Offset(100), Offset(100));
+        followed.judge(&News {
+            partition: TopicPartition::new(TopicId::random(), PartitionIndex(0)),
+            generation: StreamGeneration(1),
+            leader_epoch: LeaderEpoch(1),
+            high_watermark: Offset(high_watermark),
+            log_start: Offset::ZERO,
+            removal: RemovalBounds::default(),
+            content,
+        })
+    }
+
+    #[test]
+    fn an_empty_follower_resets_itself_if_an_older_leader_does_not() {
+        let reset = Err(After::Mend(Mend::Truncate {
+            epoch: None,
+            end_offset: Offset::ZERO,
+        }));
+        assert_eq!(
+            empty_follower_receives(Content::Over(ErrorCode::OffsetOutOfRange), 10),
+            reset
+        );
+        assert_eq!(empty_follower_receives(Content::Positions, 150), reset);
+        assert_eq!(
+            empty_follower_receives(Content::Positions, 100),
+            Ok(()),
+            "it may be in the ISR"
+        );
+        assert_eq!(
+            empty_follower_receives(Content::Over(ErrorCode::NotLeaderOrFollower), 0),
+            Err(After::Rest)
+        );
+    }
 }

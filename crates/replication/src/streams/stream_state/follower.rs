@@ -14,8 +14,8 @@ use crate::exchange::FollowerFetch;
 use crate::streams::wire::{Content, Fetch, News};
 use crate::streams::{HEARTBEAT, SILENCE};
 
-/// The most fetches in one message.
-const FETCHES_MAX: usize = 4_096;
+/// The most fetches in one message, about 30 KiB. The leader takes only whole messages as a sign of life.
+const FETCHES_MAX: usize = 512;
 
 /// The follower's side of one stream.
 ///
@@ -38,6 +38,8 @@ pub struct FollowerStream {
     /// Partitions whose leader was told to pause, by when it is looked at whether that is over.
     paused: BTreeSet<(Now, TopicPartition)>,
     work: VecDeque<Work>,
+    /// Partitions that go to the other lane after their next batch, or once the leader has nothing to send.
+    moving: BTreeSet<TopicPartition>,
     moves: Vec<TopicPartition>,
     /// Credit that the leader has not been granted again yet.
     returned: u64,
@@ -63,6 +65,7 @@ impl FollowerStream {
             resting: BTreeSet::new(),
             paused: BTreeSet::new(),
             work: VecDeque::new(),
+            moving: BTreeSet::new(),
             moves: Vec::new(),
             returned: window,
             generation: 0,
@@ -98,7 +101,36 @@ impl FollowerStream {
         }
     }
 
+    /// Asks for the partition to move to the other lane, or takes that back.
+    ///
+    /// Moving discards the batches in transit. A batch that takes longer than `replica.lag.time.max.ms` makes the
+    /// replica leave and rejoin the ISR, and would never arrive if each of those changes moved it at once.
+    pub fn set_moving(&mut self, partition: TopicPartition, is_moving: bool, now: Now) {
+        match self.partitions.get(&partition).map(|followed| followed.phase) {
+            Some(Phase::Starting) if is_moving => self.close(partition, After::Move, now),
+            Some(_) if is_moving => {
+                self.moving.insert(partition);
+            }
+            _ => {
+                self.moving.remove(&partition);
+            }
+        }
+    }
+
+    /// The leader has sent a heartbeat: no batch is in transit.
+    pub fn on_leader_idle(&mut self, now: Now) {
+        let is_open = |partition: &TopicPartition| {
+            self.partitions
+                .get(partition)
+                .is_some_and(|followed| followed.phase == Phase::Open)
+        };
+        for partition in self.moving.iter().copied().filter(is_open).collect::<Vec<_>>() {
+            self.close(partition, After::Move, now);
+        }
+    }
+
     fn forget(&mut self, partition: TopicPartition) -> bool {
+        self.moving.remove(&partition);
         match self.partitions.remove(&partition) {
             Some(Followed {
                 phase: Phase::Resting(until),
@@ -137,7 +169,7 @@ impl FollowerStream {
 
     /// The leader is alive.
     pub fn on_heard(&mut self, now: Now) {
-        self.last_heard = now;
+        self.last_heard = self.last_heard.max(now);
     }
 
     /// Whether the leader has been silent for too long.
@@ -195,6 +227,7 @@ impl FollowerStream {
             batches,
             high_watermark: news.high_watermark,
             log_start: news.log_start,
+            removal: followed.take_removal(),
         };
         self.begin(append);
     }
@@ -230,7 +263,9 @@ impl FollowerStream {
                 }
                 followed.went_well();
                 // One that lacks room joins nobody, and its records are not to stand before those that are waited for.
-                if last && self.lane == Lane::CatchingUp && !followed.behind && !followed.lacks_room {
+                let has_caught_up =
+                    last && self.lane == Lane::CatchingUp && !followed.behind && !followed.lacks_room;
+                if has_caught_up || bytes > 0 && self.moving.contains(&partition) {
                     self.close(partition, After::Move, now);
                     return;
                 }
@@ -244,6 +279,7 @@ impl FollowerStream {
                         batches: Bytes::new(),
                         high_watermark,
                         log_start,
+                        removal: followed.take_removal(),
                     };
                     self.begin(append);
                 }
@@ -280,7 +316,7 @@ impl FollowerStream {
         }
     }
 
-    /// The replica's log has become durable further on, starts later, or its disk is full or has room again.
+    /// The replica's log has become durable further on, starts later, was compacted, or its disk is full or has room again.
     pub fn on_progress(&mut self, partition: TopicPartition) {
         if let Some(followed) = self.partitions.get_mut(&partition)
             && followed.phase == Phase::Open
@@ -371,6 +407,7 @@ impl FollowerStream {
             .following(partition)
             .filter(|at| at.leader == self.leader && at.leader_epoch == followed.leader_epoch);
         let lacks_room = following.is_some_and(|at| at.lacks_room);
+        let compaction = following.map(|at| at.compaction).unwrap_or_default();
         let is_talking = matches!(followed.phase, Phase::Starting | Phase::Open);
         let pause = match self.lane {
             Lane::CatchingUp => view.paused_for(partition),
@@ -404,6 +441,7 @@ impl FollowerStream {
                 followed.phase = Phase::Open;
                 followed.expected = following.position.log_end;
                 followed.held = None;
+                followed.applied_removal = None;
                 followed.behind = true;
                 followed.told = following.position;
             }
@@ -412,7 +450,8 @@ impl FollowerStream {
                 let news = position.durable > told.durable
                     || position.log_start > told.log_start
                     || lacks_room != followed.lacks_room
-                    || paused != followed.paused;
+                    || paused != followed.paused
+                    || compaction != followed.compaction;
                 if !news {
                     return None;
                 }
@@ -422,6 +461,7 @@ impl FollowerStream {
         }
         followed.lacks_room = lacks_room;
         followed.paused = paused;
+        followed.compaction = compaction;
         Some(Fetch {
             partition,
             generation: followed.generation,
@@ -431,6 +471,7 @@ impl FollowerStream {
             },
             lacks_room,
             paused,
+            compaction,
         })
     }
 

@@ -6,6 +6,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration, TopicPartition};
+use storage::{CompactionProgress, RemovalBounds};
 
 use crate::exchange::{FetchVerdict, FollowerFetch, Leading, ReplicaRead};
 use crate::streams::wire::{Content, Fetch, News};
@@ -25,6 +26,15 @@ pub trait LeaderView {
 
     /// Takes what the follower says of itself in a fetch, before the fetch itself: whether its disk lacks room.
     fn hear_room(&self, partition: TopicPartition, leader_epoch: LeaderEpoch, lacks_room: bool);
+
+    /// Takes the follower's report of its compaction, before the fetch that carries it.
+    fn on_compaction(
+        &self,
+        _partition: TopicPartition,
+        _leader_epoch: LeaderEpoch,
+        _progress: CompactionProgress,
+    ) {
+    }
 
     /// Where the partition stands, read as of one leader epoch.
     fn positions(&self, partition: TopicPartition) -> Result<Leading, ErrorCode>;
@@ -73,6 +83,10 @@ struct Conversation {
     lacks_room: bool,
     /// It wants no records for now.
     paused: bool,
+    /// The follower's last report.
+    compaction: CompactionProgress,
+    /// The leader's bounds when the partition last had its turn. All news carry them.
+    removal: RemovalBounds,
     /// Everything below has been sent, or lay below the follower's log end when it began.
     next: Offset,
     /// The follower has been told to truncate; it opens the next conversation when it has.
@@ -187,6 +201,12 @@ impl LeaderStream {
             }
         }
         let known = self.conversations.get_mut(&partition).filter(|_| !opens);
+        if known
+            .as_ref()
+            .is_none_or(|known| known.compaction != fetch.compaction)
+        {
+            view.on_compaction(partition, fetch.fetch.leader_epoch, fetch.compaction);
+        }
         if known.is_none_or(|known| {
             std::mem::replace(&mut known.lacks_room, fetch.lacks_room) != fetch.lacks_room
         }) {
@@ -195,6 +215,7 @@ impl LeaderStream {
         let answer = self.judge(partition, fetch.generation, fetch.fetch, opens, view);
         if let Some(conversation) = self.conversations.get_mut(&partition) {
             conversation.lacks_room = fetch.lacks_room;
+            conversation.compaction = fetch.compaction;
             if std::mem::replace(&mut conversation.paused, fetch.paused) && !fetch.paused {
                 self.on_progress(partition);
             }
@@ -260,6 +281,8 @@ impl LeaderStream {
                 acked: fetch,
                 lacks_room: false,
                 paused: false,
+                compaction: CompactionProgress::default(),
+                removal: RemovalBounds::default(),
                 next,
                 diverged,
                 reading: false,
@@ -320,6 +343,9 @@ impl LeaderStream {
                 }
                 Err(code) => return Some(Order::Say(self.end(partition, generation, &fetch, code, view))),
             };
+            if std::mem::replace(&mut conversation.removal, positions.removal) != positions.removal {
+                conversation.told = None;
+            }
             let wanted = positions.log_end > conversation.next && !conversation.paused;
             let may_read = wanted && self.credit > 0;
             let wait = if may_read {
@@ -357,6 +383,7 @@ impl LeaderStream {
                     leader_epoch: fetch.leader_epoch,
                     high_watermark: positions.high_watermark,
                     log_start: positions.log_start,
+                    removal: positions.removal,
                     content: Content::Positions,
                 }));
             }
@@ -381,7 +408,7 @@ impl LeaderStream {
             return None;
         };
         conversation.reading = false;
-        let fetch = conversation.acked;
+        let (fetch, removal) = (conversation.acked, conversation.removal);
         let read = match outcome {
             Ok(read) => read,
             Err(code) => {
@@ -406,6 +433,7 @@ impl LeaderStream {
             leader_epoch: order.leader_epoch,
             high_watermark: read.high_watermark,
             log_start: read.log_start,
+            removal,
             content: if sent > 0 {
                 Content::Batches {
                     previous: order.from,
@@ -434,6 +462,7 @@ fn say(
         leader_epoch: fetch.leader_epoch,
         high_watermark: positions.map_or(Offset::ZERO, |at| at.high_watermark),
         log_start: positions.map_or(Offset::ZERO, |at| at.log_start),
+        removal: positions.map(|at| at.removal).unwrap_or_default(),
         content,
     }
 }

@@ -225,6 +225,29 @@ fn a_throttled_copy_holds_nothing_else_up() {
 }
 
 #[test]
+fn leaving_the_isr_does_not_discard_the_batch_in_transit() {
+    let lane = Lane::InSync;
+    let mut world = World::new(2, lane);
+    world.step(&Step::Produce(0, 1));
+    world.on(lane, &[Act::Speak, Act::ToLeader, Act::Order, Act::Read]);
+    let (now, follower) = (world.now, &mut world.stream(lane).follower);
+    follower.set_moving(partition(0), true, now);
+    follower.set_moving(partition(1), true, now);
+    assert_eq!(follower.take_moves(), []);
+    while world.with(0, |model| model.follower.is_empty()) {
+        assert!(
+            !world.stream(lane).to_follower.is_empty(),
+            "the batch was discarded"
+        );
+        world.on(lane, &[Act::ToFollower, Act::Work, Act::Done]);
+    }
+    let follower = &mut world.stream(lane).follower;
+    assert_eq!(follower.len(), 1, "it moves once the batch is appended");
+    follower.on_leader_idle(now);
+    assert!(follower.is_empty(), "and an idle one with the next heartbeat");
+}
+
+#[test]
 fn what_was_never_sent_cannot_be_acknowledged() {
     let mut world = World::new(1, Lane::InSync);
     world.step(&Step::Produce(0, 5));

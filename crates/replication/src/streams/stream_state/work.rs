@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset, StreamGeneration, TopicPartition};
+use storage::RemovalBounds;
 
 use crate::exchange::{Following, Position};
 use crate::streams::wire::Fetch;
@@ -107,6 +108,8 @@ pub struct AppendWork {
     pub high_watermark: Offset,
     /// The leader's log start.
     pub log_start: Offset,
+    /// The leader's removal bounds, if they have changed. They apply before the batches.
+    pub removal: Option<RemovalBounds>,
 }
 
 /// What to send to the leader.

@@ -17,9 +17,10 @@ use super::{CompactError, Compacted, CompactionResources, output::Output, unread
 use crate::{
     compaction::{
         Dirtiness,
-        filter::{Fate, Filter, FilterError, Standing, marker_of, walk},
+        filter::{Fate, Filter, FilterError, Filtered, Standing, marker_of, walk},
         offset_map::{OffsetMap, OffsetMapBuilder},
         plan::{self, SegmentFacts},
+        removal::{PendingRemoval, RemovalBounds},
         survivors::Survivors,
         transactions::Transactions,
     },
@@ -62,6 +63,7 @@ struct Cleaning<'a> {
     resources: &'a CompactionResources<'a>,
     generation: u64,
     last_batches: LastBatches,
+    removal: RemovalBounds,
     done: Compacted,
     slice_began: Cell<Instant>,
 }
@@ -71,15 +73,17 @@ struct Passed {
     transactions: Transactions,
     /// Of the last batch.
     epoch: Option<LeaderEpoch>,
+    pending: Option<PendingRemoval>,
 }
 
-/// Compacts what `dirtiness` of `log` calls cleanable, unless the log was cut since.
+/// Compacts what `dirtiness` of `log` calls cleanable, unless the log was cut since. Also returns what is left
+/// for a later cleaning to remove.
 pub(super) fn run(
     log: &Log,
     dirtiness: &Dirtiness,
     now_ms: i64,
     resources: &CompactionResources<'_>,
-) -> Result<Compacted, CompactError> {
+) -> Result<(Compacted, Option<PendingRemoval>), CompactError> {
     let all = log.segments.load_full();
     if log.generation() != dirtiness.generation {
         return Err(CompactError::Interrupted);
@@ -104,14 +108,15 @@ pub(super) fn run(
         resources,
         generation: dirtiness.generation,
         last_batches: LastBatches::of(log, dirtiness.first_uncleanable)?,
+        removal: dirtiness.removal,
         done: Compacted::default(),
         slice_began: Cell::new(Instant::now()),
     };
     let (map, survivors) = cleaning.build_map(&segments, &aborted, dirtiness)?;
     segments.retain(|sealed| sealed.segment.base() < map.end());
-    cleaning.clean(segments, &aborted, &map, &survivors, now_ms)?;
+    let pending = cleaning.clean(segments, &aborted, &map, &survivors, now_ms)?;
     cleaning.done.cleaned_to = map.end();
-    Ok(cleaning.done)
+    Ok((cleaning.done, pending))
 }
 
 impl LastBatches {
@@ -302,11 +307,12 @@ impl Cleaning<'_> {
         map: &OffsetMap,
         survivors: &Survivors,
         now_ms: i64,
-    ) -> Result<(), CompactError> {
+    ) -> Result<Option<PendingRemoval>, CompactError> {
         let config = self.log.config();
         let mut passed = Passed {
             transactions: Transactions::new(aborted),
             epoch: None,
+            pending: None,
         };
         let mut facts = Vec::with_capacity(segments.len());
         for Sealed { segment, .. } in &segments {
@@ -323,6 +329,7 @@ impl Cleaning<'_> {
             horizon_ms: now_ms
                 .max(self.resources.tombstones_from_ms)
                 .saturating_add(config.delete_retention_ms()),
+            removal: self.removal,
         };
         let end = segments.last().map_or(Offset::ZERO, |last| last.end);
         for group in plan::group(&facts, end, &config) {
@@ -339,7 +346,7 @@ impl Cleaning<'_> {
             }
             swapped?;
         }
-        Ok(())
+        Ok(passed.pending)
     }
 
     /// Puts the segment of `size` bytes that was written in the place of `old`, and frees those that nobody else has.
@@ -386,6 +393,10 @@ impl Cleaning<'_> {
                 done.records_kept += filtered.records_kept;
                 done.records_without_key += filtered.without_key;
                 changed |= filtered.fate != Fate::Untouched;
+                if let Some(due_ms) = self.next_cleaning_ms(header, &filtered, filter) {
+                    let end = header.next_offset();
+                    passed.pending = Some(PendingRemoval { due_ms, end }.merge(passed.pending));
+                }
                 if filtered.fate == Fate::Dropped {
                     dropped_last = Some(emptied(batch));
                     return Ok(ControlFlow::Continue(()));
@@ -423,6 +434,24 @@ impl Cleaning<'_> {
         Ok(Some(size))
     }
 
+    /// When another cleaning can remove something because of this batch, even if nothing is appended.
+    fn next_cleaning_ms(
+        &self,
+        header: &BatchHeader,
+        filtered: &Filtered,
+        filter: &Filter<'_>,
+    ) -> Option<i64> {
+        if header.is_control() {
+            return filtered.horizon_ms.filter(|_| !self.last_batches.include(header));
+        }
+        // Its marker may be alone now, which only the next cleaning sees.
+        let frees_marker =
+            header.is_transactional() && header.record_count > 0 && filtered.fate == Fate::Dropped;
+        filtered
+            .horizon_ms
+            .or_else(|| frees_marker.then_some(filter.horizon_ms))
+    }
+
     /// What holds for a batch as a whole.
     fn standing(
         &self,
@@ -438,9 +467,7 @@ impl Cleaning<'_> {
         let keep_empty = begins_epoch || is_last;
         if header.is_control() {
             let lone_marker = passed.transactions.on_marker(header, marker_of(batch, header)?);
-            let over = header
-                .delete_horizon()
-                .is_some_and(|horizon| horizon <= filter.now_ms);
+            let over = filter.may_remove(header, header.last_offset());
             return Ok(Standing {
                 // The last word about a producer also says which coordinator had it.
                 discard_records: lone_marker && over && !is_last,

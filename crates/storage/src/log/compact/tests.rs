@@ -5,6 +5,7 @@ mod crashes;
 mod followers;
 mod model;
 mod producers;
+mod removal;
 mod transactions;
 
 use std::{
@@ -23,7 +24,7 @@ use protocol::{
 
 use super::{CompactError, Compacted, CompactionResources, Log};
 use crate::{
-    LogConfig, Throttle,
+    LogConfig, RemovalBounds, Throttle,
     dump::{DumpOptions, dump_segment},
     format::{CLEANED_SUFFIX, FileKind, SWAP_SUFFIX},
     test_support::{TestLog, lead, small, synced_below, try_read},
@@ -190,7 +191,7 @@ fn compact_by(
         tombstones_from_ms: cluster_ms,
         stopping: &AtomicBool::new(false),
     };
-    let dirtiness = log.dirtiness(Offset(stable), now_ms)?;
+    let dirtiness = log.dirtiness(Offset(stable), RemovalBounds::UNREPLICATED, now_ms)?;
     log.compact(&dirtiness, now_ms, &resources)
 }
 
@@ -421,7 +422,9 @@ fn an_interrupted_cleaning_leaves_nothing_behind() {
         tombstones_from_ms: 0,
         stopping: &stopping,
     };
-    let dirtiness = log.dirtiness(Offset(100), 0).expect("known");
+    let dirtiness = log
+        .dirtiness(Offset(100), RemovalBounds::UNREPLICATED, 0)
+        .expect("known");
     let stopped = log.compact(&dirtiness, 0, &resources);
     assert!(matches!(stopped, Err(CompactError::Interrupted)));
     stopping.store(false, Ordering::Release);
@@ -481,7 +484,9 @@ fn dirtiness_from_before_a_cut_is_void() {
     }
     log.roll(0).expect("roll");
     log.flush().expect("flush");
-    let dirtiness = log.dirtiness(Offset(20), 0).expect("known");
+    let dirtiness = log
+        .dirtiness(Offset(20), RemovalBounds::UNREPLICATED, 0)
+        .expect("known");
     log.truncate_to(Offset(5)).expect("cut");
     let resources = CompactionResources {
         map_bytes: 1 << 20,

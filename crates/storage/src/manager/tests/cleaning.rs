@@ -73,7 +73,7 @@ fn cleaners_compact_what_is_committed_and_note_how_far() {
     let log = dirty_log(&manager, committed);
     let other = dirty_log(&manager, open_ended);
     manager
-        .background(move |partition| Some(Offset(if partition == committed { 4 } else { 3 })))
+        .background(move |partition| Some(committed_below(if partition == committed { 4 } else { 3 })))
         .expect("threads");
     wait_until("the log is compacted", || records_in(&log) == 1);
     let noted = || {
@@ -101,7 +101,7 @@ fn a_log_that_cannot_be_cleaned_is_told_and_holds_no_other_up() {
     bytes[65] ^= 1;
     fs::write(&path, &bytes).expect("write");
     let good = dirty_log(&manager, sound);
-    manager.background(|_| Some(Offset(4))).expect("threads");
+    manager.background(|_| Some(committed_below(4))).expect("threads");
     wait_until("the damage is told", || {
         let told = manager.uncleanable();
         told.len() == 1 && told[0].0 == damaged && told[0].1.contains("CRC")
@@ -119,7 +119,7 @@ fn cleaners_come_and_go_with_their_settings() {
     let cleaner = config.cleaner.clone();
     let (manager, _) = LogManager::open(config, BOOT).expect("new");
     let log = dirty_log(&manager, partition(0));
-    manager.background(|_| Some(Offset(4))).expect("threads");
+    manager.background(|_| Some(committed_below(4))).expect("threads");
     assert_eq!(manager.cleaners.threads(), 0);
     let with = |threads, enabled| {
         let config = CleanerConfig {
@@ -158,7 +158,7 @@ fn uncleanable(manager: &LogManager) -> Vec<TopicPartition> {
     all.into_iter().map(|(partition, _)| partition).collect()
 }
 
-const ALL_COMMITTED: fn(TopicPartition) -> Option<Offset> = |_| Some(Offset(4));
+const ALL_COMMITTED: fn(TopicPartition) -> Option<CleanupBounds> = |_| Some(committed_below(4));
 
 #[test]
 fn a_log_that_was_built_anew_or_cut_is_cleaned_again() {

@@ -59,7 +59,7 @@ fn retention_stops_at_the_high_watermark() {
         }
     }
     manager
-        .background(move |partition| (partition == followed).then_some(Offset(2)))
+        .background(move |partition| (partition == followed).then_some(committed_below(2)))
         .expect("a thread");
     let log = manager.get(followed).expect("there");
     wait_until("two segments are gone", || log.log_start_offset() == Offset(2));

@@ -31,7 +31,7 @@ pub(super) struct Recover {
 /// What a replica's broker says of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Found {
-    /// Its log: the epoch of the last record, where it begins, and where it ends.
+    /// Its log: the epoch of the last record (even if that was deleted), where it begins, and where it ends.
     Log {
         last_epoch: Option<i32>,
         start: i64,
@@ -179,6 +179,9 @@ fn found(told: &Result<Vec<ReplicaSize>, String>, topic: &str, partition: i32) -
 impl Case {
     /// Who is to lead: the log of the latest epoch, and of those the longest. A longer one of an earlier epoch has at its end
     /// what was never acknowledged, or was given up before. Where no broker has a log, one begins anew.
+    ///
+    /// A log that retention has emptied competes by the epoch of its last deleted record: electing a stale log instead
+    /// would bring deleted records back and reuse offsets. If that epoch is unknown, a log with records wins.
     fn choice(&self) -> Option<(i32, &Found)> {
         let rank = |found: &Found| match found {
             Found::Log { last_epoch, end, .. } => Some((1, last_epoch.unwrap_or(-1), *end)),
@@ -201,6 +204,13 @@ impl Case {
         )];
         for (broker, found) in &self.replicas {
             let log = match found {
+                Found::Log {
+                    last_epoch: Some(epoch),
+                    start,
+                    end,
+                } if start == end => {
+                    format!("an empty log that ends at offset {end}, in leader epoch {epoch}")
+                }
                 Found::Log { start, end, .. } if start == end => {
                     format!("an empty log that ends at offset {end}")
                 }
@@ -302,6 +312,26 @@ mod tests {
         assert_eq!(leader(vec![(1, Found::Nothing), (2, log(0, 1))]), Some(2));
         assert_eq!(leader(vec![(1, silent()), (2, Found::Nothing)]), Some(2));
         assert_eq!(leader(vec![(1, silent())]), None);
+    }
+
+    #[test]
+    fn an_emptied_log_ranks_by_its_last_deleted_record() {
+        let emptied = |last_epoch| Found::Log {
+            last_epoch,
+            start: 1000,
+            end: 1000,
+        };
+        assert_eq!(leader(vec![(2, log(3, 100)), (3, emptied(Some(3)))]), Some(3));
+        assert_eq!(
+            leader(vec![(3, emptied(Some(3))), (2, log(4, 100))]),
+            Some(2),
+            "written later"
+        );
+        assert_eq!(
+            leader(vec![(3, emptied(None)), (2, log(3, 100))]),
+            Some(2),
+            "it may be the older one"
+        );
     }
 
     #[test]

@@ -191,7 +191,10 @@ fn how_dirty_a_log_is_can_be_said_while_its_start_moves() {
     }
     log.roll(0).expect("roll");
     log.flush().expect("flush");
-    let dirtiness = trimming(&log, 1, 50, || log.dirtiness(Offset(60), 0)).expect("known");
+    let dirtiness = trimming(&log, 1, 50, || {
+        log.dirtiness(Offset(60), RemovalBounds::UNREPLICATED, 0)
+    })
+    .expect("known");
     assert_eq!(
         (dirtiness.first_dirty, dirtiness.first_uncleanable),
         (Offset(50), Offset(60))

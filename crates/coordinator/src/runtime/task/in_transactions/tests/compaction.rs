@@ -26,7 +26,9 @@ impl Bench {
             stopping: &AtomicBool::new(false),
         };
         let committed = self.partition.offsets().high_watermark;
-        let dirtiness = log.dirtiness(committed, now_ms).expect("read");
+        let dirtiness = log
+            .dirtiness(committed, storage::RemovalBounds::UNREPLICATED, now_ms)
+            .expect("read");
         let done = log.compact(&dirtiness, now_ms, &resources).expect("compacts");
         done.records_read - done.records_kept
     }

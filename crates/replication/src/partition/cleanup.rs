@@ -1,0 +1,108 @@
+//! Retention and compaction, as far as they depend on the other replicas.
+
+use protocol::{BrokerId, LeaderEpoch, Offset};
+use storage::{CleanupBounds, CompactionProgress, RemovalBounds};
+
+use super::{After, Partition};
+use crate::{Effects, Role};
+
+/// Why a leader moves its log start to a follower's.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum LogStartChange {
+    /// An earlier leader has deleted the records: see [`Effects::advance_log_start`].
+    Deleted(Offset),
+    /// The follower may have applied retention first, as older releases do. If the records have expired here too,
+    /// deleting them spares the follower a full copy.
+    IfExpired(Offset),
+}
+
+impl Partition {
+    /// How far retention and compaction may go; `None` if the storage has failed.
+    ///
+    /// The cleaner asks before and after each cleaning, so this also passes its progress on to the other replicas.
+    pub fn cleanup_bounds(&self) -> Option<CleanupBounds> {
+        let mut after = After::default();
+        let bounds = {
+            let mut core = self.core.lock();
+            if matches!(core.state.role(), Role::Failed) {
+                return None;
+            }
+            let log = self.log.load();
+            let progress = log.compaction_progress();
+            if progress != core.state.compaction_progress() {
+                core.event(self, &mut after, |state, facts| {
+                    state.on_compaction_progress(progress, facts)
+                });
+                after.moved = true;
+            }
+            let view = core.view(&log);
+            CleanupBounds {
+                high_watermark: core.state.high_watermark().max(view.start),
+                delete_below: core.state.retention_limit(view),
+                removal: core.state.removal_bounds(),
+            }
+        };
+        self.carry_out(after);
+        Some(bounds)
+    }
+
+    /// A follower's report of its compaction, before the fetch that comes with it.
+    pub fn on_follower_compaction(&self, from: BrokerId, epoch: LeaderEpoch, progress: CompactionProgress) {
+        let mut after = After::default();
+        self.core.lock().event(self, &mut after, |state, facts| {
+            state.on_follower_compaction(from, epoch, progress, facts)
+        });
+        self.carry_out(after);
+    }
+
+    /// The bounds that the leader of `epoch` has sent.
+    pub fn on_leader_removal_bounds(&self, epoch: LeaderEpoch, bounds: RemovalBounds) {
+        let mut core = self.core.lock();
+        if core.state.check_follows(epoch).is_ok() {
+            core.state.on_leader_removal_bounds(bounds);
+        }
+    }
+
+    /// Queues a change of the log start, which is made only if this replica still leads in `epoch`.
+    pub(super) fn change_log_start(&self, epoch: LeaderEpoch, change: LogStartChange) {
+        let partition = self.this();
+        // If the queue is full, the follower's next fetch asks again.
+        let _ = self.strand.submit(move || {
+            partition.change_log_start_now(epoch, change);
+            None
+        });
+    }
+
+    /// On the strand.
+    fn change_log_start_now(&self, epoch: LeaderEpoch, change: LogStartChange) {
+        let high_watermark = {
+            let core = self.core.lock();
+            if core.state.check_append(Some(epoch)).is_err() {
+                return;
+            }
+            core.state.high_watermark()
+        };
+        let log = self.log();
+        let changed = match change {
+            LogStartChange::Deleted(offset) => log.advance_log_start(offset),
+            LogStartChange::IfExpired(offset) if offset > high_watermark => Ok(()),
+            LogStartChange::IfExpired(offset) => self.shared.logs.delete_if_expired(&log, offset),
+        };
+        if let Err(error) = changed {
+            tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, ?change, "cannot move the log start");
+            self.storage_failed_if_dead();
+        }
+        let mut after = After {
+            moved: true,
+            ..After::default()
+        };
+        {
+            let mut core = self.core.lock();
+            if let LogStartChange::IfExpired(offset) = change {
+                core.retention_checked = core.retention_checked.max(Some((epoch, offset)));
+            }
+            core.event(self, &mut after, |_, _| Effects::default());
+        }
+        self.carry_out(after);
+    }
+}

@@ -1,0 +1,99 @@
+//! Which transaction markers and tombstones a replica may remove: those that every assigned replica has compacted past.
+//!
+//! The leader computes the bounds from its followers' reports, and followers take them from the leader. Every new
+//! role starts from "nothing may be removed".
+
+use protocol::{BrokerId, LeaderEpoch, Offset};
+use storage::{CompactionProgress, RemovalBounds};
+
+use super::{Effects, Facts, LogView, PartitionState, Role};
+
+impl PartitionState {
+    /// This replica's cleaner has made progress, or its log was replaced by a copy that is less compacted.
+    pub fn on_compaction_progress(&mut self, progress: CompactionProgress, facts: &Facts<'_>) -> Effects {
+        self.compaction = capped(progress, facts.log.end);
+        self.on_log_progress(facts)
+    }
+
+    /// A follower reports its compaction, before the fetch that comes with it. The report counts only up to the
+    /// log end that the follower has acknowledged.
+    pub fn on_follower_compaction(
+        &mut self,
+        from: BrokerId,
+        leader_epoch: LeaderEpoch,
+        progress: CompactionProgress,
+        facts: &Facts<'_>,
+    ) -> Effects {
+        if let Ok(leader) = self.leader_mut()
+            && leader.epoch() == leader_epoch
+        {
+            leader.set_compaction(from, progress);
+        }
+        self.on_log_progress(facts)
+    }
+
+    /// A follower has received its current leader's bounds.
+    pub fn on_leader_removal_bounds(&mut self, bounds: RemovalBounds) {
+        if matches!(self.role, Role::Follower(_)) {
+            self.set_removal_bounds(bounds.removable_below, bounds.wanted);
+            self.restore_removed_below(bounds.removed_below);
+        }
+    }
+
+    /// Takes over the [`RemovalBounds::removed_below`] that was stored with the log before a restart.
+    pub fn restore_removed_below(&mut self, offset: Offset) {
+        self.removal.removed_below = self.removal.removed_below.max(offset);
+    }
+
+    /// What this replica reports to its leader.
+    pub fn compaction_progress(&self) -> CompactionProgress {
+        self.compaction
+    }
+
+    /// What this replica's cleaner may remove. A leader also sends it to its followers.
+    pub fn removal_bounds(&self) -> RemovalBounds {
+        self.removal
+    }
+
+    /// Recomputes a leader's bounds. Returns whether they have changed.
+    pub(super) fn update_removal_bounds(&mut self) -> bool {
+        let Role::Leader(leader) = &self.role else {
+            return false;
+        };
+        let before = self.removal;
+        let (mut removable_below, mut wanted) = (self.compaction.compacted_to, self.compaction.wanted);
+        for follower in leader.followers() {
+            let progress = capped(follower.compaction(), follower.log_end().unwrap_or(Offset::ZERO));
+            removable_below = removable_below.min(progress.compacted_to);
+            wanted = wanted.max(progress.wanted);
+        }
+        self.set_removal_bounds(removable_below, wanted);
+        self.removal != before
+    }
+
+    /// Blocks removal until the bounds are computed or received again.
+    pub(super) fn clear_removal_bounds(&mut self) {
+        self.set_removal_bounds(Offset::ZERO, Offset::ZERO);
+    }
+
+    /// Records above the end of the truncated log are dirty when they are written again.
+    pub(super) fn truncate_compaction(&mut self, log: LogView) {
+        self.compaction = capped(self.compaction, log.end);
+        self.clear_removal_bounds();
+    }
+
+    fn set_removal_bounds(&mut self, removable_below: Offset, wanted: Offset) {
+        self.removal = RemovalBounds {
+            removable_below,
+            removed_below: self.removal.removed_below.max(removable_below),
+            wanted,
+        };
+    }
+}
+
+fn capped(progress: CompactionProgress, log_end: Offset) -> CompactionProgress {
+    CompactionProgress {
+        compacted_to: progress.compacted_to.min(log_end),
+        wanted: progress.wanted.min(log_end),
+    }
+}

@@ -1,0 +1,56 @@
+//! Followers whose log starts later than the leader's.
+
+use protocol::Offset;
+
+use super::{ME, RESET, Replica, THREE, TWO, record};
+use crate::{Effects, FetchVerdict};
+
+#[test]
+fn a_follower_that_lacks_the_start_of_the_log_is_reset_and_does_not_join() {
+    // Empty beyond, at and before the leader's end, and with records.
+    for (start, end) in [(50, 50), (10, 10), (6, 6), (6, 10)] {
+        let mut replica = Replica::leading(10, &[1, 2]);
+        assert_eq!(
+            replica.fetch_holding(THREE, start, end),
+            (RESET, Effects::default()),
+            "{start}..{end}"
+        );
+        assert!(replica.fetch_holding(THREE, 0, 10).1.propose_isr.is_some());
+    }
+}
+
+#[test]
+fn an_isr_member_keeps_its_log_unless_it_is_of_another_history() {
+    let mut replica = Replica::leading(10, &[1, 2, 3]);
+    let (verdict, effects) = replica.fetch_holding(TWO, 10, 10);
+    assert_eq!(verdict, FetchVerdict::Continue { next: Offset(10) });
+    assert_eq!(effects.advance_log_start, None);
+    replica.appended(30, 30);
+    assert_eq!(replica.fetch_holding(THREE, 20, 20).0, RESET);
+}
+
+#[test]
+fn an_eligible_replica_keeps_its_log_and_joins_once_the_leader_has_deleted_as_much() {
+    let mut replica = Replica::leading(10, &[1]);
+    let mut with_elr = record(Some(ME), 5, 8, &[1]);
+    with_elr.elr = vec![TWO];
+    replica.apply(&with_elr);
+    let (verdict, effects) = replica.fetch_holding(TWO, 6, 10);
+    assert_eq!(verdict, FetchVerdict::Continue { next: Offset(10) });
+    assert_eq!(
+        (effects.advance_log_start, effects.propose_isr),
+        (Some(Offset(6)), None)
+    );
+    replica.log.start = Offset(6);
+    replica.state.on_log_start(Offset(6));
+    assert!(replica.fetch_holding(TWO, 6, 10).1.propose_isr.is_some());
+}
+
+#[test]
+fn only_the_leader_moves_the_log_start_by_retention() {
+    let mut replica = Replica::leading(10, &[1, 2]);
+    replica.ack(TWO, 10);
+    assert_eq!(replica.state.retention_limit(replica.log), Offset(10));
+    replica.apply(&record(Some(TWO), 6, 8, &[1, 2]));
+    assert_eq!(replica.state.retention_limit(replica.log), Offset(0));
+}

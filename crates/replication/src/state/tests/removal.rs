@@ -1,0 +1,119 @@
+//! Which markers and tombstones a replica may remove.
+
+use protocol::{BrokerId, LeaderEpoch, Offset};
+
+use super::{ME, RESET, Replica, THREE, TWO, log, record};
+use crate::{CompactionProgress, Effects, Facts, FetchVerdict, RemovalBounds};
+
+impl Replica {
+    fn compacted(&mut self, by: BrokerId, to: i64) -> Effects {
+        let progress = CompactionProgress {
+            compacted_to: Offset(to),
+            wanted: Offset(to),
+        };
+        let facts = Facts {
+            log: self.log,
+            brokers: &self.cluster,
+            now: self.now,
+        };
+        if by == ME {
+            self.state.on_compaction_progress(progress, &facts)
+        } else {
+            self.state
+                .on_follower_compaction(by, LeaderEpoch(5), progress, &facts)
+        }
+    }
+
+    fn removable_below(&self) -> i64 {
+        self.state.removal_bounds().removable_below.0
+    }
+}
+
+fn all_compacted_to(offset: i64) -> Replica {
+    let mut replica = Replica::leading(10, &[1, 2, 3]);
+    replica.compacted(ME, offset);
+    for id in [TWO, THREE] {
+        replica.compacted(id, offset);
+        replica.ack(id, 10);
+    }
+    assert_eq!(replica.removable_below(), offset);
+    replica
+}
+
+#[test]
+fn a_replica_outside_the_isr_holds_removal_back_until_it_has_compacted() {
+    let mut replica = Replica::leading(10, &[1, 2]);
+    replica.compacted(ME, 9);
+    replica.compacted(TWO, 8);
+    replica.ack(TWO, 10);
+    assert_eq!(replica.removable_below(), 0, "nothing is known of the third");
+    assert_eq!(replica.state.removal_bounds().wanted, Offset(9));
+    replica.ack(THREE, 10);
+    assert_eq!(replica.removable_below(), 0, "an older release reports nothing");
+    assert!(replica.compacted(THREE, 7).removal_bounds_changed);
+    assert_eq!(replica.removable_below(), 7);
+}
+
+#[test]
+fn a_report_about_a_diverged_log_does_not_count() {
+    let mut replica = Replica::leading(10, &[1, 2]);
+    for id in [ME, TWO, THREE] {
+        replica.compacted(id, 10);
+    }
+    replica.ack(TWO, 10);
+    assert!(matches!(
+        replica.fetch_holding(THREE, 0, 14).0,
+        FetchVerdict::Diverged { .. }
+    ));
+    assert_eq!(replica.removable_below(), 0);
+}
+
+#[test]
+fn an_added_or_rebuilt_replica_holds_removal_back_again() {
+    let mut replica = all_compacted_to(8);
+    let mut larger = record(Some(ME), 5, 8, &[1, 2, 3]);
+    larger.replicas.push(BrokerId(4));
+    assert!(replica.apply(&larger).1.removal_bounds_changed);
+    assert_eq!(replica.removable_below(), 0);
+    replica.apply(&record(Some(ME), 5, 9, &[1, 2]));
+    assert_eq!(replica.removable_below(), 8);
+    replica.compacted(THREE, 0);
+    assert_eq!(replica.removable_below(), 0);
+    assert_eq!(replica.state.removal_bounds().removed_below, Offset(8));
+}
+
+#[test]
+fn bounds_do_not_outlive_a_role_or_a_truncation() {
+    let mut replica = all_compacted_to(8);
+    replica.apply(&record(Some(ME), 6, 8, &[1, 2, 3]));
+    assert_eq!(replica.removable_below(), 0);
+
+    let mut replica = all_compacted_to(8);
+    replica.apply(&record(Some(TWO), 6, 8, &[1, 2, 3]));
+    assert_eq!(replica.removable_below(), 0);
+    replica.state.on_leader_removal_bounds(RemovalBounds {
+        removable_below: Offset(7),
+        ..RemovalBounds::default()
+    });
+    assert_eq!(replica.removable_below(), 7);
+    replica.state.on_truncated(log(4, 4));
+    assert_eq!(replica.removable_below(), 0);
+    assert_eq!(replica.state.compaction_progress().compacted_to, Offset(4));
+}
+
+#[test]
+fn a_partial_copy_from_elsewhere_is_reset_if_it_may_need_a_removed_marker() {
+    let mut replica = Replica::leading(10, &[1]);
+    replica.state.restore_removed_below(Offset(8));
+    assert_eq!(
+        replica.fetch_holding(TWO, 0, 8).0,
+        FetchVerdict::Continue { next: Offset(8) }
+    );
+    assert_eq!(replica.fetch_holding(THREE, 0, 5).0, RESET);
+    for end in [0, 5] {
+        assert_eq!(
+            replica.fetch_holding(THREE, 0, end).0,
+            FetchVerdict::Continue { next: Offset(end) }
+        );
+    }
+}

@@ -1,0 +1,60 @@
+//! When transaction markers and tombstones may be removed.
+//!
+//! A replica that holds a record and never receives its marker or tombstone serves the record forever. So besides
+//! `delete.retention.ms`, removal waits until every assigned replica has compacted past the marker or tombstone.
+//! Replicas report [`CompactionProgress`] to their leader, which distributes [`RemovalBounds`].
+
+use protocol::Offset;
+
+/// How far one replica has compacted. The default means "unknown" and blocks all removal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CompactionProgress {
+    /// The replica has applied every marker and tombstone below this offset to the records before it.
+    pub compacted_to: Offset,
+    /// The replica holds expired markers or tombstones below this offset.
+    pub wanted: Offset,
+}
+
+/// What the replicas of a partition have agreed on. The default allows no removal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RemovalBounds {
+    /// The lowest [`CompactionProgress::compacted_to`] of all assigned replicas.
+    pub removable_below: Offset,
+    /// The highest `removable_below` so far: markers and tombstones below it may be missing.
+    pub removed_below: Offset,
+    /// The highest [`CompactionProgress::wanted`]. Replicas compact up to here whatever their dirty ratio.
+    pub wanted: Offset,
+}
+
+impl RemovalBounds {
+    /// For a log that has no other replica and never gets one.
+    pub const UNREPLICATED: Self = Self {
+        removable_below: Offset(i64::MAX),
+        removed_below: Offset::ZERO,
+        wanted: Offset::ZERO,
+    };
+
+    /// Whether an expired marker or tombstone at `offset` may be removed.
+    pub fn allows(&self, offset: Offset) -> bool {
+        offset < self.removable_below
+    }
+}
+
+/// The markers and tombstones that a cleaning left for a later one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PendingRemoval {
+    /// When the last of them expires, ms since 1970.
+    pub(crate) due_ms: i64,
+    /// The offset after the last of them.
+    pub(crate) end: Offset,
+}
+
+impl PendingRemoval {
+    /// Covers both `self` and `other`.
+    pub(crate) fn merge(self, other: Option<Self>) -> Self {
+        other.map_or(self, |other| Self {
+            due_ms: self.due_ms.max(other.due_ms),
+            end: self.end.max(other.end),
+        })
+    }
+}

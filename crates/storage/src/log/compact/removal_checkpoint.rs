@@ -1,0 +1,111 @@
+//! What a log remembers about the removal of markers and tombstones, across restarts.
+//!
+//! The file has one line: `removed_below`, followed by the time and the end offset of a pending removal, if any.
+
+use std::path::Path;
+
+use parking_lot::Mutex;
+use protocol::Offset;
+
+use crate::{
+    compaction::removal::PendingRemoval, disk, durable_file::read_if_present, error::StorageError,
+    format::REMOVAL_CHECKPOINT_FILE,
+};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Stored {
+    removed_below: Offset,
+    pending: Option<PendingRemoval>,
+}
+
+impl Stored {
+    fn parse(text: &str) -> Option<Self> {
+        let numbers: Option<Vec<i64>> = text.split_whitespace().map(|word| word.parse().ok()).collect();
+        let (removed_below, pending) = match numbers?[..] {
+            [removed_below] => (removed_below, None),
+            [removed_below, due_ms, end] if end >= 0 => {
+                let end = Offset(end);
+                (removed_below, Some(PendingRemoval { due_ms, end }))
+            }
+            _ => return None,
+        };
+        (removed_below >= 0).then_some(Self {
+            removed_below: Offset(removed_below),
+            pending,
+        })
+    }
+
+    fn to_text(self) -> String {
+        match self.pending {
+            None => format!("{}\n", self.removed_below),
+            Some(PendingRemoval { due_ms, end }) => format!("{} {due_ms} {end}\n", self.removed_below),
+        }
+    }
+}
+
+/// The file and its copy in memory. Writers hold the log's structure lock; readers never wait for the disk.
+#[derive(Debug)]
+pub(in crate::log) struct RemovalCheckpoint {
+    stored: Mutex<Stored>,
+    /// The time of the last call of [`Self::set_time`], ms since 1970.
+    now_ms: Mutex<i64>,
+}
+
+impl RemovalCheckpoint {
+    /// Reads the file of the log in `dir`, which ends at `log_end`.
+    pub(in crate::log) fn open(dir: &Path, log_end: Offset) -> Result<Self, StorageError> {
+        let path = dir.join(REMOVAL_CHECKPOINT_FILE);
+        let bytes = read_if_present(&path).map_err(StorageError::io("read", &path))?;
+        let stored = bytes.map_or_else(Stored::default, |bytes| {
+            // If the file is damaged, any marker may be missing.
+            Stored::parse(&String::from_utf8_lossy(&bytes)).unwrap_or(Stored {
+                removed_below: log_end,
+                pending: None,
+            })
+        });
+        Ok(Self {
+            stored: Mutex::new(stored),
+            now_ms: Mutex::new(i64::MIN),
+        })
+    }
+
+    pub(super) fn removed_below(&self) -> Offset {
+        self.stored.lock().removed_below
+    }
+
+    pub(super) fn set_time(&self, now_ms: i64) {
+        *self.now_ms.lock() = now_ms;
+    }
+
+    /// The end of the pending removal, once all of it has expired.
+    pub(super) fn expired_below(&self) -> Option<Offset> {
+        let pending = self.stored.lock().pending?;
+        (pending.due_ms <= *self.now_ms.lock()).then_some(pending.end)
+    }
+
+    /// Must return before anything below `offset` is removed.
+    pub(super) fn raise_removed_below(&self, dir: &Path, offset: Offset) -> Result<(), StorageError> {
+        self.update(dir, |stored| {
+            stored.removed_below = stored.removed_below.max(offset);
+        })
+    }
+
+    pub(super) fn set_pending(
+        &self,
+        dir: &Path,
+        pending: Option<PendingRemoval>,
+    ) -> Result<(), StorageError> {
+        self.update(dir, |stored| stored.pending = pending)
+    }
+
+    fn update(&self, dir: &Path, change: impl FnOnce(&mut Stored)) -> Result<(), StorageError> {
+        let before = *self.stored.lock();
+        let mut after = before;
+        change(&mut after);
+        if after != before {
+            disk::replace_durably(&dir.join(REMOVAL_CHECKPOINT_FILE), after.to_text().as_bytes())?;
+            *self.stored.lock() = after;
+        }
+        Ok(())
+    }
+}

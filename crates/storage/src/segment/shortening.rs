@@ -1,0 +1,132 @@
+//! Shortening a segment's file without changing bytes that a socket still has to send.
+//!
+//! `sendfile` hands references to page cache pages to a socket, which keeps them until the peer has read them, even
+//! after this process has exited. Truncation leaves the pages that it drops as they are. But it zeroes the rest of the
+//! page (or large folio) that the cut falls into, and the next append overwrites it. If a socket may hold that page,
+//! the part that stays is therefore copied to a new file, and the old file is never written again.
+//!
+//! Consumers are only sent committed records, so this takes an unclean election and a slow consumer.
+
+use std::{
+    fs::File,
+    io::IoSlice,
+    os::unix::fs::FileExt,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use super::Segment;
+use crate::{
+    disk,
+    error::StorageError,
+    format::{FileKind, TEMP_SUFFIX},
+    log::page_cache,
+    paced_file::SYNC_STEP,
+};
+
+/// The position below which bytes of a segment may have been handed to a socket. Senders share the lock, and a
+/// [`Shortening`] excludes them.
+#[derive(Debug)]
+pub(super) struct SentBytes(RwLock<AtomicU64>);
+
+impl SentBytes {
+    /// `size`: what an earlier process may have sent.
+    pub(super) fn new(size: u64) -> Self {
+        Self(RwLock::new(AtomicU64::new(size)))
+    }
+}
+
+/// A prepared cut. Nothing of the segment is sent by `sendfile` until it is applied or dropped.
+#[derive(Debug)]
+pub(crate) struct Shortening<'a> {
+    segment: &'a Segment,
+    file: Arc<File>,
+    len: u64,
+    copy: Option<PrefixCopy>,
+    _no_senders: RwLockWriteGuard<'a, AtomicU64>,
+}
+
+/// A temporary file with the bytes that stay.
+#[derive(Debug)]
+struct PrefixCopy {
+    file: Arc<File>,
+    path: PathBuf,
+}
+
+impl Drop for PrefixCopy {
+    fn drop(&mut self) {
+        // After the rename there is nothing to remove. After an error, the next start removes it.
+        let _ = disk::remove(&self.path);
+    }
+}
+
+impl Segment {
+    /// Must be held while bytes below `end` are handed to a socket. `None`: the segment is being cut. Not blocking.
+    pub(crate) fn begin_sending(&self, end: u64) -> Option<RwLockReadGuard<'_, AtomicU64>> {
+        let sent = self.sent.0.try_read()?;
+        sent.fetch_max(end, Ordering::Relaxed);
+        Some(sent)
+    }
+
+    /// Prepares to cut the file to `len` bytes. Changes nothing yet, so it may fail for lack of space.
+    pub(crate) fn prepare_shortening(&self, len: u64) -> Result<Shortening<'_>, StorageError> {
+        let file = self.hold_for_write()?;
+        let sent = self.sent.0.write();
+        let may_be_in_socket =
+            0 < len && len < sent.load(Ordering::Relaxed) && !page_cache::try_evict(&file, len);
+        let copy = may_be_in_socket
+            .then(|| self.copy_prefix(&file, len))
+            .transpose()?;
+        Ok(Shortening {
+            segment: self,
+            file,
+            len,
+            copy,
+            _no_senders: sent,
+        })
+    }
+
+    fn copy_prefix(&self, from: &File, len: u64) -> Result<PrefixCopy, StorageError> {
+        let source = self.path(FileKind::Log);
+        let mut path = source.clone().into_os_string();
+        path.push(TEMP_SUFFIX);
+        let path = PathBuf::from(path);
+        let copy = PrefixCopy {
+            file: Arc::new(disk::create(&path)?),
+            path,
+        };
+        let mut buffer = vec![0; SYNC_STEP];
+        for position in (0..len).step_by(SYNC_STEP) {
+            let chunk = &mut buffer[..(len - position).min(SYNC_STEP as u64) as usize];
+            from.read_exact_at(chunk, position)
+                .map_err(StorageError::io("read", &source))?;
+            disk::write_at(&copy.file, &copy.path, &mut [IoSlice::new(chunk)], position)?;
+            // In steps, so that other logs' flushes do not queue behind a whole segment.
+            disk::sync_data(&copy.file, &copy.path)?;
+        }
+        Ok(copy)
+    }
+}
+
+impl Shortening<'_> {
+    /// Cuts the file. The cut is durable once the segment's file has been synced.
+    pub(crate) fn apply(self) -> Result<(), StorageError> {
+        let (segment, path) = (self.segment, self.segment.path(FileKind::Log));
+        let Some(copy) = &self.copy else {
+            return disk::set_len(&self.file, &path, self.len);
+        };
+        if !disk::rename(&copy.path, &path)? {
+            return Err(StorageError::io("rename", &copy.path)(
+                std::io::ErrorKind::NotFound.into(),
+            ));
+        }
+        segment.file.store(Some(Arc::clone(&copy.file)));
+        segment.files.forget_sealed(segment.id);
+        disk::sync_dir(&segment.files.dir())
+    }
+}
