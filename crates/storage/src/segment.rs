@@ -6,9 +6,7 @@
 
 mod aborted;
 mod newest;
-mod replay;
 mod shortening;
-mod summary;
 
 use std::{
     fs::File,
@@ -26,10 +24,7 @@ use protocol::{Offset, batch::BatchHeader};
 use self::aborted::AbortedIndex;
 pub(crate) use self::aborted::reads_back;
 use self::newest::Remembered;
-pub(crate) use self::replay::close_compacted_transactions;
 use self::shortening::SentBytes;
-use self::summary::Summary;
-pub(crate) use self::summary::summary_base;
 use crate::{
     disk,
     error::{Damage, StorageError},
