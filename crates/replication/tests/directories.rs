@@ -9,11 +9,15 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use protocol::batch::Batches;
+use protocol::batch::{BatchBuilder, Batches, EndMarker, TransactionEnd, TransactionVersion};
 use protocol::{
-    BrokerEpoch, BrokerId, DirectoryId, ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition,
+    BrokerEpoch, BrokerId, CoordinatorEpoch, DirectoryId, ErrorCode, Offset, PartitionIndex, ProducerEpoch,
+    ProducerId, TopicName, TopicPartition,
 };
-use replication::{Acks, AppendRefused, AssignError, DirectoryChannel, Partition, RoleError};
+use replication::{
+    Acks, AppendRefused, AssignError, DirectoryChannel, EndTransaction, Joining, Origin, Partition, Permit,
+    ProduceAppend, RoleError,
+};
 use support::{Broker, Cluster, ONE, TWO, append, eventually, produce, read_from, soon};
 use tokio::time::{Instant, timeout_at};
 
@@ -492,5 +496,100 @@ async fn a_move_keeps_to_its_rate_and_nobody_else_does() {
     broker.catch_up().await;
     append(&partition, &["on"], Acks::All).await.unwrap();
     assert_eq!(partition.log().log_end_offset(), Offset(RECORDS as i64 + 101));
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn a_batch_that_was_verified_before_its_abort_is_rejected_after_a_move() {
+    let cluster = Cluster::with_brokers(&[ONE]);
+    let tp = cluster.create_topic("events", &[ONE]);
+    let broker = two_disks(&cluster, 0);
+    broker.catch_up().await;
+    let partition = broker.partition(tp);
+    let (producer_id, producer_epoch, version) = (ProducerId(7), ProducerEpoch(0), TransactionVersion::V1);
+    let Ok(Joining::Ask(guard)) = partition.join_transaction(producer_id, producer_epoch, version) else {
+        panic!("no transaction is open");
+    };
+    let marker = EndMarker {
+        end: TransactionEnd::Abort,
+        coordinator_epoch: CoordinatorEpoch(0),
+    };
+    let abort = partition.end_transaction(EndTransaction {
+        producer_id,
+        producer_epoch,
+        marker,
+        version,
+        timestamp: 0,
+    });
+    abort.committed(soon()).await.unwrap();
+    assert_eq!(alter(&broker, "events", 2).await, ErrorCode::None);
+    eventually("the move", || disk_of(&broker, tp) == Some(2)).await;
+
+    let builder = BatchBuilder {
+        attributes: 0x10,
+        producer_id: producer_id.0,
+        producer_epoch: producer_epoch.0,
+        base_sequence: 0,
+        ..BatchBuilder::default()
+    };
+    let late = ProduceAppend {
+        batches: builder.build_records(&[(None, Some(b"late"))]).into(),
+        ..produce(&["unused"], Acks::All)
+    };
+    let appended = partition.append_from(Origin::Client(Permit::Begin(guard)), late);
+    let error = appended.committed(soon()).await.unwrap_err();
+    assert_eq!(error.code(), ErrorCode::InvalidTxnState);
+    assert_eq!(partition.open_transactions().unwrap(), []);
+    broker.stop().await;
+}
+
+/// A controller that commits the first assignment, loses its response, and rejects the retry.
+struct RejectsRetry {
+    notes: Notes,
+    calls: AtomicUsize,
+}
+
+impl DirectoryChannel for RejectsRetry {
+    fn assign(
+        &self,
+        tp: TopicPartition,
+        directory: DirectoryId,
+    ) -> BoxFuture<'static, Result<(), AssignError>> {
+        if self.calls.fetch_add(1, Ordering::SeqCst) == 1 {
+            return Box::pin(std::future::ready(Err(AssignError::Refused(
+                ErrorCode::UnknownServerError,
+            ))));
+        }
+        self.notes.assign(tp, directory)
+    }
+}
+
+#[tokio::test]
+async fn a_future_log_that_the_metadata_may_name_stays_until_the_old_directory_is_assigned_again() {
+    let cluster = Cluster::with_brokers(&[ONE]);
+    let tp = cluster.create_topic("events", &[ONE]);
+    let broker = Broker::with_disks(&cluster, ONE, 2);
+    place(&broker, tp, 1);
+    let controller = Arc::new(RejectsRetry {
+        notes: Notes {
+            cluster: cluster.clone(),
+            broker: ONE,
+            lost: AtomicUsize::new(1),
+            breaking: Mutex::default(),
+        },
+        calls: AtomicUsize::new(0),
+    });
+    broker.manager.set_directory_channel(Arc::clone(&controller) as _);
+    broker.catch_up().await;
+    append(&broker.partition(tp), &["kept"], Acks::All).await.unwrap();
+    assert_eq!(alter(&broker, "events", 2).await, ErrorCode::None);
+    eventually("the end of the move", || {
+        controller.calls.load(Ordering::SeqCst) >= 2 && disk_of(&broker, tp) == Some(1)
+    })
+    .await;
+    let named = cluster.image().partition(tp).unwrap().directories.clone();
+    assert_eq!(named, [broker.logs.directories()[0]]);
+    append(&broker.partition(tp), &["more"], Acks::All).await.unwrap();
+    assert_eq!(values(&broker.partition(tp)).await, 2);
     broker.stop().await;
 }

@@ -76,7 +76,7 @@ type SegmentList = Vec<Arc<Segment>>;
 pub struct Log {
     files: Arc<LogFiles>,
     config: ArcSwap<LogConfig>,
-    segments: ArcSwap<SegmentList>,
+    segments: Arc<ArcSwap<SegmentList>>,
     start: AtomicI64,
     end: AtomicI64,
     durable: AtomicI64,

@@ -195,6 +195,8 @@ struct Producer {
     open_since_ms: Option<i64>,
     /// Guards of the entry's epoch that were taken up to here are void.
     guards_void_at: Option<Offset>,
+    /// Where its last marker lies, if one was taken in since the state was loaded.
+    last_marker: Option<Offset>,
 }
 
 impl Producer {
@@ -204,6 +206,7 @@ impl Producer {
             idle_since_ms: None,
             open_since_ms: None,
             guards_void_at: None,
+            last_marker: None,
         }
     }
 }
@@ -233,6 +236,8 @@ pub struct ProducerState {
     end: Offset,
     /// The time of the last sweep.
     swept_ms: i64,
+    /// The last marker of any producer that has expired. Guards taken up to there are void for unknown producers.
+    expired_marker: Option<Offset>,
 }
 
 impl PartialEq for ProducerState {
@@ -325,6 +330,7 @@ impl ProducerState {
             entry.marker_timestamp = -1;
         }
         if header.is_control() {
+            producer.last_marker = Some(header.base_offset);
             entry.note_marker(header.max_timestamp);
             entry.coordinator_epoch = marker.map_or(entry.coordinator_epoch, |m| Some(m.coordinator_epoch));
             let first_offset = entry.transaction_start.take()?;
@@ -373,7 +379,11 @@ impl ProducerState {
                 producer.open_since_ms.get_or_insert(now_ms);
                 return true;
             }
-            now_ms.saturating_sub(idle_since) < after_ms
+            let stays = now_ms.saturating_sub(idle_since) < after_ms;
+            if !stays {
+                self.expired_marker = self.expired_marker.max(producer.last_marker);
+            }
+            stays
         });
         before - self.producers.len()
     }
@@ -445,6 +455,16 @@ impl ProducerState {
             producer.entry = ProducerEntry::new(epoch);
         }
         &mut producer.entry
+    }
+
+    /// Ends the open transactions of these producers in a snapshot that was just loaded.
+    pub(crate) fn close_transactions(&mut self, producer_ids: impl Iterator<Item = ProducerId>) {
+        for id in producer_ids {
+            if let Some(producer) = self.producers.get_mut(&id) {
+                producer.entry.transaction_start = None;
+            }
+        }
+        self.find_open_transactions();
     }
 
     /// Finds the open transactions in the entries of a snapshot that was loaded.

@@ -135,7 +135,7 @@ impl Recovery {
                 self.unproven.push((Arc::clone(&segment), walk.synced));
             }
             segment.set_indexes(walk.indexes);
-            self.tell_aborted(&segment, walk.aborted, at + 1 == segments.len())?;
+            self.tell_aborted(segments, at, walk.aborted)?;
             if !is_last && !cut {
                 segment.write_indexes()?;
                 segment.drop_indexes();
@@ -148,22 +148,22 @@ impl Recovery {
         Ok(tail)
     }
 
-    /// Has a segment tell the transactions that were aborted in it, by what was replayed. One that lies below that
-    /// was synced with its index.
+    /// Sets the transactions that were aborted in segment `at`, by what was replayed. A sealed segment that begins below
+    /// the replay keeps its index.
     fn tell_aborted(
         &self,
-        segment: &Segment,
+        segments: &[Arc<Segment>],
+        at: usize,
         replayed: Vec<AbortedEntry>,
-        is_active: bool,
     ) -> Result<(), StorageError> {
-        let mut aborted = if segment.base() >= self.replay_from {
-            Vec::new()
-        } else if is_active {
-            segment.aborted_below(self.replay_from)?
+        let segment = &segments[at];
+        let aborted = if segment.base() >= self.replay_from {
+            replayed
+        } else if at + 1 == segments.len() {
+            segment.rebuild_aborted(segments)?
         } else {
             return Ok(());
         };
-        aborted.extend(replayed);
         if aborted.is_empty() {
             disk::remove(&segment.path(FileKind::TransactionIndex))?;
         }

@@ -6,13 +6,15 @@
 
 mod aborted;
 mod newest;
+mod replay;
 mod shortening;
+mod summary;
 
 use std::{
     fs::File,
     path::PathBuf,
     sync::{
-        Arc,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -22,9 +24,11 @@ use parking_lot::{Mutex, RwLock};
 use protocol::{Offset, batch::BatchHeader};
 
 use self::aborted::AbortedIndex;
-pub(crate) use self::aborted::reads_back;
 use self::newest::Remembered;
+pub(crate) use self::replay::close_compacted_transactions;
 use self::shortening::SentBytes;
+use self::summary::Summary;
+pub(crate) use self::summary::summary_base;
 use crate::{
     disk,
     error::{Damage, StorageError},
@@ -46,6 +50,8 @@ pub(crate) struct LogFiles {
     /// Read last first; by segment, since a compacted one takes the name of an older one.
     sealed: Mutex<Vec<(SegmentId, Arc<File>)>>,
     next_id: AtomicU64,
+    /// The log's segments, once it is open: a transaction index is rebuilt with the help of earlier segments.
+    segments: OnceLock<Weak<ArcSwap<Vec<Arc<Segment>>>>>,
 }
 
 /// Tells segments apart that have the same base offset, within one process.
@@ -59,7 +65,16 @@ impl LogFiles {
             sealed: Mutex::default(),
             index_files: Mutex::default(),
             next_id: AtomicU64::new(0),
+            segments: OnceLock::new(),
         }
+    }
+
+    /// Makes `segments` the log's list, which the log keeps up to date from here on.
+    pub(crate) fn list(&self, segments: Vec<Arc<Segment>>) -> Arc<ArcSwap<Vec<Arc<Segment>>>> {
+        let list = Arc::new(ArcSwap::from_pointee(segments));
+        let is_first = self.segments.set(Arc::downgrade(&list)).is_ok();
+        debug_assert!(is_first, "a log is opened once");
+        list
     }
 
     pub(crate) fn dir(&self) -> Arc<PathBuf> {
@@ -241,7 +256,9 @@ impl Segment {
     /// From here on no reader writes its index files.
     fn give_up_names(&self) {
         let _files = self.files.index_files.lock();
-        self.gone.store(true, Ordering::Release);
+        if !self.gone.swap(true, Ordering::AcqRel) {
+            self.remove_summary();
+        }
     }
 
     /// The `.log` file, open for writing until [`Self::release`].
@@ -305,12 +322,15 @@ impl Segment {
 
     /// Completes the indexes and writes them to their files; they stay in memory.
     pub(crate) fn write_indexes(&self) -> Result<(), StorageError> {
-        self.write_aborted()?;
+        let aborted = self.write_aborted()?;
         let _files = self.files.index_files.lock();
         if let Some(indexes) = &mut *self.indexes.write() {
             indexes.seal();
             let (offsets, times) = (self.path(FileKind::OffsetIndex), self.path(FileKind::TimeIndex));
             indexes.write(&offsets, &times)?;
+            if let Some(aborted) = aborted {
+                self.write_summary(Summary::new(self.size(), indexes.newest(), &aborted));
+            }
         }
         Ok(())
     }

@@ -77,6 +77,7 @@ fn the_files_of_a_segment_are_kafkas() {
         [
             "00000000000000000100.index",
             "00000000000000000100.log",
+            "00000000000000000100.summary",
             "00000000000000000100.timeindex",
             "00000000000000000103.snapshot",
             "leader-epoch-checkpoint",

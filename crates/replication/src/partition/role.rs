@@ -132,6 +132,8 @@ impl Partition {
         {
             let mut core = self.core.lock();
             debug_assert_eq!(core.end, log.log_end_offset(), "the logs hold the same");
+            // Under the lock by which guards are taken: the leader epoch, and so every guard, outlives the swap.
+            log.adopt_producers(&self.log.load());
             self.log.store(log);
             core.refresh(&self.log.load(), &mut after);
             core.durable_moved(&self.log.load(), &mut after);

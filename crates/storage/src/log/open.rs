@@ -27,7 +27,7 @@ use crate::{
     producers::ProducerState,
     recovery::{Recovery, RecoveryReport, Tail},
     scan::Scanner,
-    segment::{LogFiles, Segment, reads_back},
+    segment::{LogFiles, Segment, close_compacted_transactions, summary_base},
 };
 
 /// What is known of a log before it is opened, from the checkpoint files of its log directory.
@@ -49,8 +49,6 @@ pub struct OpenOptions {
 struct Found {
     segments: SegmentList,
     epochs: Option<EpochCache>,
-    /// The first segment whose transaction index is damaged.
-    misses_aborted: Option<Offset>,
 }
 
 impl Log {
@@ -123,9 +121,9 @@ impl Log {
             reserved: opened.segments.last().map_or(0, |active| active.size()),
         };
         let log = Self {
+            segments: files.list(opened.segments),
             files,
             config: ArcSwap::from_pointee(config),
-            segments: ArcSwap::from_pointee(opened.segments),
             start: AtomicI64::new(start.0),
             end: AtomicI64::new(end.0),
             durable: AtomicI64::new(end.0),
@@ -290,17 +288,15 @@ fn look(dir: &Path, entries: Vec<DirEntry>, files: &Arc<LogFiles>) -> Result<Fou
                     .map_err(StorageError::io("stat", &entry.path()))?;
                 logs.push((base, metadata.len()));
             }
-            None | Some((_, FileKind::ProducerSnapshot)) => {}
-            Some((base, kind)) => others.push((base, kind, entry.path())),
+            Some((_, FileKind::ProducerSnapshot)) => {}
+            Some((base, _)) => others.push((base, entry.path())),
+            None => others.extend(summary_base(name).map(|base| (base, entry.path()))),
         }
     }
     logs.sort_unstable();
-    let mut misses_aborted = None;
-    for (base, kind, path) in others {
+    for (base, path) in others {
         if logs.binary_search_by_key(&base, |&(b, _)| b).is_err() {
             disk::remove(&path)?;
-        } else if kind == FileKind::TransactionIndex && !reads_back(&path)? {
-            misses_aborted = misses_aborted.into_iter().chain([base]).min();
         }
     }
     let path = dir.join(EPOCH_CHECKPOINT_FILE);
@@ -320,7 +316,6 @@ fn look(dir: &Path, entries: Vec<DirEntry>, files: &Arc<LogFiles>) -> Result<Fou
             .map(|&(base, size)| Arc::new(Segment::existing(files, base, size)))
             .collect(),
         epochs,
-        misses_aborted,
     })
 }
 
@@ -331,15 +326,10 @@ fn open_segments(
     is_checkpointed: bool,
     found: Found,
 ) -> Result<Opened, StorageError> {
-    let Found {
-        mut segments,
-        epochs,
-        misses_aborted,
-    } = found;
+    let Found { mut segments, epochs } = found;
     let first = segments[0].base();
     let reaches = |end: Offset| options.recovery_point.is_none_or(|synced| synced <= end);
     if options.clean_shutdown
-        && misses_aborted.is_none()
         && let Some(epochs) = epochs.clone()
         && let Some(tail) = clean_tail(&segments[segments.len() - 1], config)?
         && let Some((at, producers)) = producer_snapshot::load_latest_snapshot(dir, first, tail.end)
@@ -366,10 +356,12 @@ fn open_segments(
     // Of a segment that may have grown since, all is replayed: what was aborted in it is known by that alone.
     let holder = segments.partition_point(|segment| segment.base() <= synced);
     let changed = segments[holder.saturating_sub(1)].base();
-    let replay_before = misses_aborted.map_or(changed, |damaged| damaged.min(changed));
-    let snapshot = producer_snapshot::load_latest_snapshot(dir, first, replay_before)
+    let snapshot = producer_snapshot::load_latest_snapshot(dir, first, changed)
         .map_err(StorageError::io("read", dir))?;
-    let (replay_from, producers) = snapshot.unwrap_or_else(|| (first, ProducerState::new()));
+    let (replay_from, mut producers) = snapshot.unwrap_or_else(|| (first, ProducerState::new()));
+    if replay_from < changed {
+        close_compacted_transactions(&mut producers, replay_from, &segments)?;
+    }
     let walk_from = match epochs {
         Some(_) => replay_from.min(synced),
         None => first,
@@ -481,12 +473,14 @@ fn clean_tail(active: &Segment, config: &LogConfig) -> Result<Option<Tail>, Stor
             Ok(Some(_)) | Err(_) => return Ok(None),
         }
     }
-    active.set_indexes(indexes);
-    match active.aborted_below(end) {
-        Ok(aborted) => active.set_aborted(aborted),
-        Err(StorageError::Corrupt { .. }) => return Ok(None),
-        Err(error) => return Err(error),
+    if !active.confirms_newest(indexes.newest())? {
+        return Ok(None);
     }
+    let Some(aborted) = active.stored_aborted()? else {
+        return Ok(None);
+    };
+    active.set_indexes(indexes);
+    active.set_aborted(aborted);
     Ok(Some(Tail {
         end,
         first_timestamp: first.map(|(header, _)| header.max_timestamp).filter(|&t| t >= 0),

@@ -1,12 +1,16 @@
 //! What a log knows of transactions: which are open, what is stable, and which records were aborted.
 
-use protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, batch::TransactionVersion};
+use protocol::{
+    LeaderEpoch, Offset, ProducerEpoch, ProducerId,
+    batch::{Batches, TransactionVersion},
+};
 
 use super::{Log, ReadOutcome, ReadRequest, SegmentList};
 use crate::{
+    durable_file::read_if_present,
     error::StorageError,
-    format::AbortedEntry,
-    producers::{Joining, OpenTransaction, ProducerEntry, SequenceError},
+    format::{AbortedEntry, FileKind},
+    producers::{Joining, OpenTransaction, ProducerEntry, ProducerState, SequenceError},
     segment::Segment,
 };
 
@@ -81,11 +85,45 @@ impl Log {
             let segments = self.segments.load_full();
             let read = self.read_once(&request, generation)?;
             let aborted = aborted_within(&segments, request.from, read.next_offset, |segment, look| {
-                segment.with_aborted(look)
+                if let Some(is_decided) = segment.with_aborted_in_memory(&mut *look) {
+                    return Ok(is_decided);
+                }
+                match segment.stored_aborted()? {
+                    Some(entries) => Ok(look(&entries)),
+                    // Rebuilding scans the segment, and a log from an older release would be scanned to its end.
+                    None if is_decided_before(segment, &read) => Ok(true),
+                    None => segment.with_aborted(look),
+                }
             })?;
             Ok(CommittedRead { read, aborted })
         })
     }
+
+    /// Takes over the producer state of `current`, a log with the same batches that this one replaces. A copy of the
+    /// batches lacks what voids verification guards, and the producers whose batches retention has deleted.
+    pub fn adopt_producers(&self, current: &Self) {
+        let producers = current.producers.lock().clone();
+        *self.producers.lock() = producers;
+    }
+}
+
+/// Whether it is certain that no transaction with a batch in `read` ends in `segment` or later.
+fn is_decided_before(segment: &Segment, read: &ReadOutcome) -> bool {
+    let mut batches = Batches::new(read.bytes.clone());
+    if batches.all(|batch| batch.is_ok_and(|(header, _)| !header.is_transactional())) {
+        return true;
+    }
+    if segment.base() < read.next_offset {
+        return false;
+    }
+    let snapshot = read_if_present(&segment.path(FileKind::ProducerSnapshot))
+        .ok()
+        .flatten();
+    let producers = snapshot.and_then(|bytes| ProducerState::from_snapshot(&bytes).ok());
+    producers.is_some_and(|producers| {
+        let mut open = producers.open_transactions();
+        open.all(|open| open.first_offset >= read.next_offset)
+    })
 }
 
 /// [`aborted_within`], where that needs no file.

@@ -6,8 +6,13 @@ use protocol::Offset;
 
 use super::{Bounds, Log, SegmentList, Writer};
 use crate::{
-    disk, error::StorageError, format::FileKind, producer_snapshot, producers::ProducerState, scan::Scanner,
-    segment::Segment,
+    disk,
+    error::StorageError,
+    format::FileKind,
+    producer_snapshot,
+    producers::ProducerState,
+    scan::Scanner,
+    segment::{Segment, close_compacted_transactions},
 };
 
 impl Log {
@@ -164,6 +169,9 @@ impl Log {
             .map_err(StorageError::io("read", &dir))?;
         let (from, mut state) = snapshot.unwrap_or_else(|| (first, ProducerState::new()));
         let begin = Self::segment_index(&segments, from).unwrap_or_default();
+        if Self::segment_index(&segments, end) > Some(begin) {
+            close_compacted_transactions(&mut state, from, &segments)?;
+        }
         for segment in segments[begin..]
             .iter()
             .take_while(|segment| segment.base() < end)

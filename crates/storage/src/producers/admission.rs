@@ -250,8 +250,9 @@ impl ProducerState {
         let is_current = known.is_some_and(|producer| producer.entry.epoch == header.producer_epoch);
         // Whoever asked before a transaction ended here asked about that one, whatever is open by now: under V1 the next has
         // the same epoch.
-        let is_void = |guard: TransactionGuard| {
-            is_current && known.is_some_and(|producer| producer.guards_void_at >= Some(guard.taken_at))
+        let is_void = |guard: TransactionGuard| match known {
+            Some(producer) => is_current && producer.guards_void_at >= Some(guard.taken_at),
+            None => self.expired_marker >= Some(guard.taken_at),
         };
         match open {
             Some(first_offset) if !header.is_transactional() => Err(TransactionError::Outside {

@@ -1,19 +1,21 @@
 //! A segment's aborted transactions: those whose marker lies in it. In memory while the segment is active, in its
 //! `.txnindex` once it is sealed, where there are any.
 //!
-//! Whoever reads committed records must not miss one of them, and that a file is not there says that there are
-//! none. So the file is durable before the next segment begins, and recovery makes it anew for every segment that
-//! is not known to be synced.
+//! Readers of committed records must not miss one of them. So the file, or its absence, counts only if the segment's
+//! [`Summary`] confirms it. Otherwise it is rebuilt from the batches when it is first needed.
 
-use std::{io, path::Path};
+use std::{
+    io,
+    sync::{Arc, Weak, atomic::Ordering},
+};
 
 use protocol::Offset;
 
-use super::Segment;
+use super::{Segment, summary::Summary};
 use crate::{
     disk,
     durable_file::read_if_present,
-    error::{Damage, StorageError},
+    error::StorageError,
     format::{AbortedEntry, FileKind},
 };
 
@@ -26,27 +28,15 @@ pub(super) enum AbortedIndex {
     InFile,
 }
 
-fn parse(path: &Path, bytes: &[u8]) -> Result<Vec<AbortedEntry>, StorageError> {
-    let entries = bytes.chunks(AbortedEntry::LEN).enumerate();
-    entries
-        .map(|(i, bytes)| {
-            AbortedEntry::from_bytes(bytes).ok_or_else(|| StorageError::Corrupt {
-                path: path.to_owned(),
-                position: (i * AbortedEntry::LEN) as u64,
-                damage: Damage::NoIndexEntry,
-            })
-        })
+fn parse(bytes: &[u8]) -> Option<Vec<AbortedEntry>> {
+    bytes
+        .chunks(AbortedEntry::LEN)
+        .map(AbortedEntry::from_bytes)
         .collect()
 }
 
-/// Whether a transaction index reads back whole. One that does not has to be made anew from the batches.
-pub(crate) fn reads_back(path: &Path) -> Result<bool, StorageError> {
-    let bytes = read_if_present(path).map_err(StorageError::io("read", path))?;
-    let parsed = parse(path, bytes.as_deref().unwrap_or_default());
-    if let Err(error) = &parsed {
-        tracing::warn!(%error, "aborted transactions are found anew");
-    }
-    Ok(parsed.is_ok())
+fn encode(entries: &[AbortedEntry]) -> Vec<u8> {
+    entries.iter().flat_map(|entry| entry.to_bytes()).collect()
 }
 
 impl Segment {
@@ -74,28 +64,83 @@ impl Segment {
         }
     }
 
-    /// Looks at its aborted transactions, in the order of their markers. That the segment has given up its names,
-    /// and with them its file, is an error as if the file was missing.
+    /// Looks at its aborted transactions, in the order of their markers, and rebuilds their index if necessary. A
+    /// segment that has given up its names, and with them its files, gives a "not found" error.
     pub(crate) fn with_aborted<T>(&self, look: impl FnOnce(&[AbortedEntry]) -> T) -> Result<T, StorageError> {
         if let AbortedIndex::InMemory(entries) = &*self.aborted.read() {
             return Ok(look(entries));
         }
+        if let Some(entries) = self.stored_aborted()? {
+            return Ok(look(&entries));
+        }
+        let log = self.files.segments.get().and_then(Weak::upgrade);
+        let log = log.ok_or_else(|| self.aborted_not_found())?.load_full();
+        Ok(look(&self.rebuild_aborted(&log)?))
+    }
+
+    /// Its aborted transactions, unless their index has to be rebuilt.
+    pub(crate) fn stored_aborted(&self) -> Result<Option<Vec<AbortedEntry>>, StorageError> {
+        if let AbortedIndex::InMemory(entries) = &*self.aborted.read() {
+            return Ok(Some(entries.clone()));
+        }
         let path = self.path(FileKind::TransactionIndex);
         let bytes = read_if_present(&path).map_err(StorageError::io("read", &path))?;
+        let bytes = bytes.unwrap_or_default();
+        let is_confirmed = self
+            .summary()?
+            .is_some_and(|summary| summary.matches_aborted(&bytes));
         let mut aborted = self.aborted.write();
         if let AbortedIndex::InMemory(entries) = &*aborted {
-            return Ok(look(entries));
+            return Ok(Some(entries.clone()));
         }
         if self.has_given_up_names() {
-            return Err(StorageError::io("read", &path)(io::ErrorKind::NotFound.into()));
+            return Err(self.aborted_not_found());
         }
-        let Some(bytes) = bytes else {
+        if is_confirmed && bytes.is_empty() {
             // Most segments have none, and are not asked again.
             *aborted = AbortedIndex::InMemory(Vec::new());
-            return Ok(look(&[]));
-        };
+        }
         drop(aborted);
-        Ok(look(&parse(&path, &bytes)?))
+        Ok(parse(&bytes).filter(|_| is_confirmed))
+    }
+
+    /// Derives its aborted transactions from the batches of `log`, and replaces the index and the summary.
+    pub(crate) fn rebuild_aborted(&self, log: &[Arc<Self>]) -> Result<Vec<AbortedEntry>, StorageError> {
+        let _turn = self.rebuilding.lock();
+        if let Some(entries) = self.stored_aborted()? {
+            return Ok(entries);
+        }
+        let rewritten = self.rewritten.load(Ordering::Acquire);
+        let size = self.size();
+        let (entries, newest) = self.scan_aborted(log)?;
+        let _files = self.files.index_files.lock();
+        let mut aborted = self.aborted.write();
+        if let AbortedIndex::InMemory(entries) = &*aborted {
+            return Ok(entries.clone());
+        }
+        if self.has_given_up_names() || rewritten != self.rewritten.load(Ordering::Acquire) {
+            return Err(self.aborted_not_found());
+        }
+        let (path, bytes) = (self.path(FileKind::TransactionIndex), encode(&entries));
+        let written = if entries.is_empty() {
+            disk::remove(&path)
+        } else {
+            tracing::info!(path = %path.display(), "transaction index rebuilt");
+            disk::replace_durably(&path, &bytes)
+        };
+        if let Err(error) = &written {
+            tracing::warn!(%error, "the rebuilt transaction index is kept in memory only");
+        }
+        // If the files could not be written, every read would scan the segment again.
+        let is_stored = written.is_ok() && self.write_summary(Summary::new(size, newest, &bytes));
+        if entries.is_empty() || !is_stored {
+            *aborted = AbortedIndex::InMemory(entries.clone());
+        }
+        Ok(entries)
+    }
+
+    fn aborted_not_found(&self) -> StorageError {
+        StorageError::io("read", &self.path(FileKind::TransactionIndex))(io::ErrorKind::NotFound.into())
     }
 
     /// [`Segment::with_aborted`], where that needs no file. Not blocking.
@@ -114,15 +159,16 @@ impl Segment {
         })
     }
 
-    /// Makes the file say what memory says, durably. Few segments have anything to say.
-    pub(crate) fn write_aborted(&self) -> Result<(), StorageError> {
-        match &*self.aborted.read() {
-            AbortedIndex::InMemory(entries) if !entries.is_empty() => {
-                let bytes: Vec<u8> = entries.iter().flat_map(|entry| entry.to_bytes()).collect();
-                disk::replace_durably(&self.path(FileKind::TransactionIndex), &bytes)
-            }
-            AbortedIndex::InMemory(_) | AbortedIndex::InFile => Ok(()),
+    /// Makes the file say what memory says, durably. Returns the file's content, unless that is only in the file.
+    pub(super) fn write_aborted(&self) -> Result<Option<Vec<u8>>, StorageError> {
+        let AbortedIndex::InMemory(entries) = &*self.aborted.read() else {
+            return Ok(None);
+        };
+        let bytes = encode(entries);
+        if !bytes.is_empty() {
+            disk::replace_durably(&self.path(FileKind::TransactionIndex), &bytes)?;
         }
+        Ok(Some(bytes))
     }
 
     /// Frees the memory of what the file says.

@@ -39,6 +39,11 @@ impl Segment {
             (Some(entry), None) => Some((entry.timestamp, Offset(self.base.0 + i64::from(entry.relative)))),
             (None, None) => self.with_indexes(SegmentIndexes::newest)?,
         };
+        // A time index that was cut at an entry's end looks whole.
+        let newest = match self.summary()? {
+            Some(summary) if !summary.matches_newest(newest) => self.rebuild_indexes()?.newest(),
+            _ => newest,
+        };
         *self.newest.lock() = Some(Remembered { rewritten, newest });
         Ok(newest)
     }

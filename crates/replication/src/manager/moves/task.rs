@@ -40,6 +40,18 @@ enum MoveEnd {
     Failed(MoveError),
 }
 
+/// Whether the metadata names the directory that the controller was asked to assign.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Assigned {
+    Yes,
+    /// The only attempt was rejected.
+    Rejected(ErrorCode),
+    /// The last attempt was rejected, but an earlier one had no response.
+    RejectedAfterUnknown(ErrorCode),
+    /// The broker stops, or the replica is removed, before there is a response.
+    Unknown,
+}
+
 /// One replica's move.
 pub(super) struct Move {
     pub(super) manager: Arc<ReplicaManager>,
@@ -202,9 +214,13 @@ impl Move {
         }
         let from = shared.logs.directory_of(tp)?;
         match self.assign(self.to).await {
-            Some(Ok(())) => {}
-            Some(Err(code)) => return Some(MoveEnd::Refused(code)),
-            None => {
+            Assigned::Yes => {}
+            Assigned::Rejected(code) => return Some(MoveEnd::Refused(code)),
+            // An earlier attempt may have been committed. The future log may go once the metadata names the old directory.
+            Assigned::RejectedAfterUnknown(code) if self.assign(from).await == Assigned::Yes => {
+                return Some(MoveEnd::Refused(code));
+            }
+            Assigned::RejectedAfterUnknown(_) | Assigned::Unknown => {
                 // Nobody knows which directory the metadata names. Nothing may be appended to either until
                 // the next run has told.
                 if !self.signals.abandon.is_cancelled() {
@@ -227,7 +243,7 @@ impl Move {
             Ok(Err(error)) => {
                 // Where the old directory failed nobody knows whether its log has its name still. The future
                 // has everything, and the metadata goes on naming it: the next run takes whichever it finds.
-                if before.has_failed() || self.assign(from).await != Some(Ok(())) {
+                if before.has_failed() || self.assign(from).await != Assigned::Yes {
                     self.replica.storage_failed();
                 }
                 Some(MoveEnd::Failed(error.into()))
@@ -239,27 +255,28 @@ impl Move {
         }
     }
 
-    /// Has the controller note a directory, however long that takes; `None` where the broker stops, or the
-    /// replica goes, before its word is known.
-    async fn assign(&self, directory: DirectoryId) -> Option<Result<(), ErrorCode>> {
+    /// Has the controller note a directory, however long that takes.
+    async fn assign(&self, directory: DirectoryId) -> Assigned {
         let Some(channel) = self.manager.shared.directory_channel() else {
-            return Some(Ok(()));
+            return Assigned::Yes;
         };
+        let mut is_retry = false;
         let (stop, abandon) = (&self.manager.stop, &self.signals.abandon);
         loop {
             let noted = tokio::select! {
-                () = stop.cancelled() => return None,
-                () = abandon.cancelled() => return None,
+                () = stop.cancelled() => return Assigned::Unknown,
+                () = abandon.cancelled() => return Assigned::Unknown,
                 noted = channel.assign(self.replica.tp(), directory) => noted,
             };
             match noted {
-                Ok(()) => return Some(Ok(())),
-                Err(AssignError::Refused(code)) => return Some(Err(code)),
-                Err(AssignError::Unknown) => {}
+                Ok(()) => return Assigned::Yes,
+                Err(AssignError::Refused(code)) if is_retry => return Assigned::RejectedAfterUnknown(code),
+                Err(AssignError::Refused(code)) => return Assigned::Rejected(code),
+                Err(AssignError::Unknown) => is_retry = true,
             }
             tokio::select! {
-                () = stop.cancelled() => return None,
-                () = abandon.cancelled() => return None,
+                () = stop.cancelled() => return Assigned::Unknown,
+                () = abandon.cancelled() => return Assigned::Unknown,
                 () = tokio::time::sleep(ASK_AGAIN) => {}
             }
         }

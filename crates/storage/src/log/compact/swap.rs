@@ -120,6 +120,7 @@ impl Log {
         finish().map_err(|error: StorageError| self.fail(&error))?;
 
         let new = Arc::new(Segment::existing(&self.files, base, size));
+        new.summarize_compacted();
         let mut writer = self.writer.lock();
         let mut list = self.segments.load().as_ref().clone();
         let at = listed(&list).expect("only appends change the list while the structure lock is held");

@@ -1,6 +1,10 @@
 //! What consumers of committed records get of a log, whatever happens to it.
 
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use protocol::{
@@ -197,32 +201,149 @@ fn a_log_from_before_there_were_transactions_has_no_aborted_ones() {
     }
 }
 
-/// An index that cannot be read must not make aborted records count. The next start finds them anew.
+/// The log's files with one of these extensions.
+fn files(dir: &Path, extensions: &[&str]) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir)
+        .expect("list")
+        .map(|entry| entry.expect("entry").path());
+    let is_wanted = |path: &PathBuf| {
+        extensions
+            .iter()
+            .any(|wanted| path.extension() == Some(wanted.as_ref()))
+    };
+    paths.filter(is_wanted).collect()
+}
+
 #[test]
-fn a_damaged_index_is_an_error_for_consumers_of_committed_records_alone() {
+fn a_transaction_index_that_is_lost_while_the_log_is_open_is_rebuilt() {
     let log = mixed();
     let index = FileKind::TransactionIndex.path(&log.dir(), Offset(3));
-    fs::write(index, [0; 33]).expect("write");
+    let whole = fs::read(&index).expect("read");
+    for damaged in [
+        None,
+        Some(vec![]),
+        Some(vec![0; 33]),
+        Some(vec![0; AbortedEntry::LEN]),
+    ] {
+        match damaged {
+            Some(bytes) => fs::write(&index, bytes).expect("write"),
+            None => fs::remove_file(&index).expect("remove"),
+        }
+        assert_mixed(&log);
+        assert_eq!(fs::read(&index).expect("rebuilt"), whole);
+    }
+}
+
+/// Without the summaries, the files are those of the first release.
+#[test]
+fn committed_reads_survive_the_loss_of_any_set_of_derived_files() {
+    const DERIVED: [&str; 5] = ["txnindex", "snapshot", "summary", "index", "timeindex"];
+    let log = mixed();
+    log.close(true).expect("close");
+    for set in 0..1 << DERIVED.len() {
+        let lost = (0..).zip(DERIVED).filter(|(bit, _)| set & (1 << bit) != 0);
+        let lost: Vec<&str> = lost.map(|(_, extension)| extension).collect();
+        for (is_emptied, clean_shutdown) in [(false, true), (false, false), (true, true)] {
+            let dir = tempfile::tempdir().expect("temp dir");
+            let path = dir.path().join("t-0");
+            super::super::crash_tests::copy(&log.dir(), &path);
+            for file in files(&path, &lost) {
+                let damaged = if is_emptied {
+                    fs::write(file, b"")
+                } else {
+                    fs::remove_file(file)
+                };
+                damaged.expect("damaged");
+            }
+            let options = crate::OpenOptions {
+                clean_shutdown,
+                ..synced_below(11)
+            };
+            let (again, report) = Log::open(&path, small(), options).expect("opens");
+            println!("{lost:?}, emptied: {is_emptied}, clean: {clean_shutdown}");
+            assert!(!report.lost);
+            assert_mixed(&again);
+        }
+    }
+}
+
+#[test]
+fn indexes_that_are_cut_at_the_end_of_an_entry_are_rebuilt() {
+    let log = TestLog::new(crate::LogConfig {
+        index_interval_bytes: 0,
+        ..crate::LogConfig::default()
+    });
+    for sequence in 0..2 {
+        lead(&log, within(1, sequence), 0);
+        lead(&log, ends(1, TransactionEnd::Abort), 0);
+    }
+    for timestamp in [10, 20] {
+        let builder = BatchBuilder {
+            base_timestamp: timestamp,
+            max_timestamp: timestamp,
+            ..BatchBuilder::default()
+        };
+        lead(&log, builder.build_records(&[(None, None)]).into(), 0);
+    }
+    log.roll(0).expect("roll");
+    log.close(true).expect("close");
+    for (kind, entry) in [
+        (FileKind::TransactionIndex, AbortedEntry::LEN),
+        (FileKind::TimeIndex, crate::format::TimeEntry::LEN),
+    ] {
+        let path = kind.path(&log.dir(), Offset(0));
+        let bytes = fs::read(&path).expect("read");
+        assert!(bytes.len() > entry);
+        fs::write(&path, &bytes[..bytes.len() - entry]).expect("write");
+    }
+    let (log, _) = log.reopen(clean(0));
+    assert_eq!(aborted(&log, 0, 6), [(1, 0), (1, 2)]);
+    let found = log.offset_for_timestamp(20).expect("searched");
+    assert_eq!(found.map(|found| found.offset), Some(Offset(5)));
+}
+
+/// A move between disks renames the old log's directory while reads are still on their way.
+#[test]
+fn a_read_whose_directory_was_renamed_under_it_misses_no_aborted_transaction() {
+    let log = mixed();
+    let (dir, moved) = (log.dir(), log.dir().with_extension("moved"));
     let request = ReadRequest {
-        from: Offset(0),
+        from: Offset(3),
         upper: Offset(10),
         max_bytes: 1 << 20,
         min_one_batch: true,
     };
-    log.read(request).expect("whole");
-    let refused = log.read_committed(request);
-    assert!(
-        matches!(refused, Err(StorageError::Corrupt { .. })),
-        "{refused:?}"
-    );
-    log.close(true).expect("close");
-    let options = crate::OpenOptions {
-        clean_shutdown: true,
-        ..synced_below(11)
-    };
-    let (log, report) = log.reopen(options);
-    assert!(!report.lost);
+    log.flush().expect("flush");
+    fs::rename(&dir, &moved).expect("rename");
+    if let Ok(read) = log.read_committed(request) {
+        assert_eq!(read.aborted.len(), 2);
+    }
+    fs::rename(&moved, &dir).expect("rename");
     assert_mixed(&log);
+}
+
+/// A long log from the first release must not be scanned to its end for one read.
+#[test]
+fn only_segments_that_a_read_depends_on_are_scanned() {
+    let log = TestLog::new(small());
+    for batch in [
+        batch(1, 1),
+        within(1, 0),
+        ends(1, TransactionEnd::Commit),
+        batch(1, 1),
+    ] {
+        lead(&log, batch, 0);
+        log.roll(0).expect("roll");
+    }
+    log.close(true).expect("close");
+    for summary in files(&log.dir(), &["summary"]) {
+        fs::remove_file(summary).expect("remove");
+    }
+    let (log, _) = log.reopen(clean(0));
+    for (from, scanned) in [(0, 0), (1, 2)] {
+        assert_eq!(aborted(&log, from, from + 1), []);
+        assert_eq!(files(&log.dir(), &["summary"]).len(), scanned);
+    }
 }
 
 /// The power fails anywhere while transactions are aborted, segments sealed, and the log cut and written anew.

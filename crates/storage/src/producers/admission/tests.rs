@@ -389,3 +389,30 @@ fn what_asked_about_the_last_transaction_does_not_enter_the_next() {
         partition.end(TransactionVersion::V1, 0, 7).expect("ends");
     }
 }
+
+#[test]
+fn a_guard_stays_void_after_its_producer_has_expired() {
+    for (version, marker_epoch) in [(TransactionVersion::V1, 0), (TransactionVersion::V2, 1)] {
+        let mut partition = Partition::default();
+        let ask = |partition: &Partition| match partition.state.join(PRODUCER, ProducerEpoch(0), version, LED)
+        {
+            Ok(Joining::Ask(guard)) => Origin::Client(Permit::Begin(guard)),
+            other => panic!("{other:?}"),
+        };
+        let before_the_marker = ask(&partition);
+        partition.end(version, marker_epoch, 0).expect("aborted");
+        assert_eq!(partition.state.expire(0, std::time::Duration::ZERO), 1);
+        let not_begun = TransactionError::NotBegun {
+            producer_id: PRODUCER,
+        };
+        assert_eq!(
+            partition.append(before_the_marker, TRANSACTIONAL, 0, 0),
+            Err(not_begun.into())
+        );
+        let after_the_marker = ask(&partition);
+        assert_eq!(
+            partition.append(after_the_marker, TRANSACTIONAL, 0, 0),
+            Ok(SequenceCheck::New)
+        );
+    }
+}

@@ -166,7 +166,31 @@ fn the_histories_would_find_a_failed_sync_that_is_forgotten() {
     assert!(found.is_err());
 }
 
-/// The control: where a transaction index is lost, aborted records count, and that is noticed.
+/// Removes every transaction index; returns the base offsets of their segments.
+fn lose_transaction_indexes(dir: &Path) -> Vec<Offset> {
+    let names = fs::read_dir(dir)
+        .expect("list")
+        .map(|entry| entry.expect("entry").file_name());
+    let indexes = names.filter_map(|name| FileKind::parse(name.to_str()?));
+    let lost: Vec<Offset> = indexes
+        .filter_map(|(base, kind)| (kind == FileKind::TransactionIndex).then_some(base))
+        .collect();
+    for &base in &lost {
+        fs::remove_file(FileKind::TransactionIndex.path(dir, base)).expect("remove");
+    }
+    lost
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 16, ..histories() })]
+
+    #[test]
+    fn lost_transaction_indexes_change_nothing((deletes, history) in any_history()) {
+        live_with(deletes, history, |dir| drop(lose_transaction_indexes(dir)));
+    }
+}
+
+/// The control: if the summary confirms that a lost index was empty, aborted records count, and that is noticed.
 #[test]
 fn the_histories_would_find_a_lost_transaction_index() {
     let config = ProptestConfig {
@@ -174,16 +198,15 @@ fn the_histories_would_find_a_lost_transaction_index() {
         max_shrink_iters: 0,
         ..histories()
     };
-    let lose_indexes = |dir: &Path| {
-        for entry in fs::read_dir(dir).expect("list") {
-            let path = entry.expect("entry").path();
-            if path.extension().is_some_and(|extension| extension == "txnindex") {
-                fs::remove_file(path).expect("remove");
-            }
+    let lose_unnoticed = |dir: &Path| {
+        let files = std::sync::Arc::new(crate::segment::LogFiles::new(dir.to_owned()));
+        for base in lose_transaction_indexes(dir) {
+            let size = fs::metadata(FileKind::Log.path(dir, base)).map_or(0, |file| file.len());
+            crate::segment::Segment::existing(&files, base, size).summarize_compacted();
         }
     };
     let found = TestRunner::new(config).run(&any_history(), |(deletes, history)| {
-        live_with(deletes, history, lose_indexes);
+        live_with(deletes, history, lose_unnoticed);
         Ok(())
     });
     let why = found.expect_err("noticed").to_string();

@@ -86,15 +86,44 @@ fn an_aborted_record_replaces_nothing_wherever_its_transaction_ended() {
     let merged = FileKind::TransactionIndex.path(&log.dir(), Offset(0));
     assert_eq!(fs::read(merged).expect("kept"), aborted.to_bytes());
 
-    // An index that cannot be read stops the cleaning, not the records.
+    // A damaged index is rebuilt before the cleaner relies on it.
     put(&log, "k", Some("newer"));
     log.roll(0).expect("roll");
-    log.flush().expect("flush");
-    fs::write(FileKind::TransactionIndex.path(&log.dir(), Offset(0)), [0; 33]).expect("write");
-    let refused = try_compact(&log, 100, 0, 1 << 20);
-    assert!(matches!(
-        refused,
-        Err(CompactError::Storage(crate::StorageError::Corrupt { .. }))
-    ));
-    assert_eq!(offsets(&log), [0, 2, 3]);
+    let merged = FileKind::TransactionIndex.path(&log.dir(), Offset(0));
+    fs::write(&merged, [0; 33]).expect("write");
+    compact(&log, 0);
+    assert_eq!(offsets(&log), [2, 3]);
+    assert_eq!(fs::read(merged).expect("rebuilt"), aborted.to_bytes());
+}
+
+#[test]
+fn a_compacted_transaction_is_not_reopened_by_a_replay_from_an_old_snapshot() {
+    let log = TestLog::new(config());
+    put(&log, "first", Some("x"));
+    let of_transaction = |attributes, base_sequence| BatchBuilder {
+        attributes,
+        producer_id: 9,
+        producer_epoch: 0,
+        base_sequence,
+        ..at(5)
+    };
+    let one: &[(&[u8], Option<&[u8]>)] = &[(b"k", Some(b"old"))];
+    lead(&log, keyed(of_transaction(0x10, 0), Compression::None, one), 1);
+    log.roll(0).expect("roll");
+    let snapshot = FileKind::ProducerSnapshot.path(&log.dir(), Offset(2));
+    let while_open = fs::read(&snapshot).expect("read");
+    let marker = of_transaction(0x30, -1).build_records(&[(Some(&[0, 0, 0, 1]), Some(&[0; 6]))]);
+    lead(&log, marker.into(), 1);
+    log.expire_producers(0, Duration::ZERO);
+    for round in 0..6 {
+        put(&log, "k", Some("new"));
+        log.roll(0).expect("roll");
+        compact(&log, 2 * round * DAY);
+    }
+    assert_eq!(offsets(&log), [0, 8], "neither the record nor its marker is left");
+    log.close(true).expect("close");
+    crate::producer_snapshot::remove_snapshots_above(&log.dir(), Offset(0)).expect("remove");
+    fs::write(snapshot, while_open).expect("write");
+    let (log, _) = log.reopen(synced_below(9));
+    assert_eq!(log.last_stable_offset(Offset(9)), Offset(9));
 }

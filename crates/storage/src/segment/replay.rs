@@ -1,0 +1,147 @@
+//! Derives transaction state from the batches, for when an index or a producer snapshot is missing.
+
+use std::{collections::HashMap, ops::ControlFlow, sync::Arc};
+
+use protocol::{
+    Offset, ProducerId,
+    batch::{BatchHeader, EndMarker, TransactionEnd},
+};
+
+use super::{Segment, newest::Newest};
+use crate::{
+    error::StorageError, format::AbortedEntry, index::SegmentIndexes, producer_snapshot,
+    producers::ProducerState, scan::Scanner,
+};
+
+impl Segment {
+    /// Visits each batch's header, and its marker if it is one.
+    fn walk(
+        &self,
+        mut visit: impl FnMut(&BatchHeader, Option<EndMarker>) -> ControlFlow<()>,
+    ) -> Result<(), StorageError> {
+        let file = self.file()?;
+        let mut scanner = Scanner::new(&file, 0, self.size());
+        loop {
+            let next = scanner.next_header();
+            let Some((header, position)) =
+                next.map_err(|error| self.scan_error(error, scanner.position()))?
+            else {
+                return Ok(());
+            };
+            let marker = scanner.marker(&header, position);
+            let marker = marker.map_err(|error| self.scan_error(error, position))?;
+            if visit(&header, marker).is_break() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// The segment's aborted transactions and largest timestamp. `log` lists the log's segments; the earlier ones are
+    /// read only if this one has an abort marker and no producer snapshot at its base offset.
+    pub(super) fn scan_aborted(
+        &self,
+        log: &[Arc<Self>],
+    ) -> Result<(Vec<AbortedEntry>, Newest), StorageError> {
+        let mut indexes = SegmentIndexes::new(self.base, u32::MAX);
+        let mut has_abort = false;
+        self.walk(|header, marker| {
+            indexes.add(header, 0);
+            has_abort |= marker.is_some_and(|marker| marker.end == TransactionEnd::Abort);
+            ControlFlow::Continue(())
+        })?;
+        let mut aborted = Vec::new();
+        if has_abort {
+            let mut producers = self.producers_at_base(log)?;
+            self.replay(&mut producers, self.base, |entry| aborted.push(entry))?;
+        }
+        Ok((aborted, indexes.newest()))
+    }
+
+    fn producers_at_base(&self, log: &[Arc<Self>]) -> Result<ProducerState, StorageError> {
+        let earlier = &log[..log.partition_point(|segment| segment.base < self.base)];
+        let (dir, first) = (
+            self.files.dir(),
+            earlier.first().map_or(self.base, |first| first.base),
+        );
+        let snapshot = producer_snapshot::load_latest_snapshot(&dir, first, self.base);
+        let snapshot = snapshot.map_err(StorageError::io("read", &dir))?;
+        let (from, mut producers) = snapshot.unwrap_or_else(|| (first, ProducerState::new()));
+        if from < self.base {
+            for segment in from_offset(earlier, from) {
+                segment.replay(&mut producers, from, drop)?;
+            }
+        }
+        Ok(producers)
+    }
+
+    fn replay(
+        &self,
+        producers: &mut ProducerState,
+        from: Offset,
+        mut on_abort: impl FnMut(AbortedEntry),
+    ) -> Result<(), StorageError> {
+        self.walk(|header, marker| {
+            if header.base_offset >= from {
+                producers
+                    .take_in(header, marker)
+                    .into_iter()
+                    .for_each(&mut on_abort);
+                // Frees what is kept about ended transactions.
+                producers.last_stable_offset(header.next_offset());
+            }
+            ControlFlow::Continue(())
+        })
+    }
+}
+
+/// The segments from the one that holds `offset`.
+fn from_offset(log: &[Arc<Segment>], offset: Offset) -> &[Arc<Segment>] {
+    &log[log
+        .partition_point(|segment| segment.base <= offset)
+        .saturating_sub(1)..]
+}
+
+/// Closes the transactions that are open in an old snapshot, taken at `snapshot`, and have no batch left below it.
+///
+/// Compaction removes the batches of decided transactions only, and later their markers. A replay from that snapshot
+/// would find no marker, and hold the last stable offset back for ever.
+pub(crate) fn close_compacted_transactions(
+    producers: &mut ProducerState,
+    snapshot: Offset,
+    log: &[Arc<Segment>],
+) -> Result<(), StorageError> {
+    // Retention, unlike compaction, also removes batches of open transactions.
+    let first = log.first().map_or(snapshot, |first| first.base);
+    let open = producers
+        .open_transactions()
+        .filter(|open| open.first_offset >= first);
+    let mut unseen: HashMap<ProducerId, Offset> =
+        open.map(|open| (open.producer_id, open.first_offset)).collect();
+    let from = unseen.values().min().copied().unwrap_or(snapshot);
+    for segment in from_offset(log, from)
+        .iter()
+        .take_while(|segment| segment.base < snapshot)
+    {
+        if unseen.is_empty() {
+            break;
+        }
+        let walked = segment.walk(|header, _| {
+            if header.base_offset >= snapshot || unseen.is_empty() {
+                return ControlFlow::Break(());
+            }
+            if let Some(id) = header.producer_id
+                && unseen.get(&id).is_some_and(|&start| header.base_offset >= start)
+            {
+                unseen.remove(&id);
+            }
+            ControlFlow::Continue(())
+        });
+        match walked {
+            // The batches may lie behind the damage.
+            Err(StorageError::Corrupt { .. }) => return Ok(()),
+            walked => walked?,
+        }
+    }
+    producers.close_transactions(unseen.into_keys());
+    Ok(())
+}

@@ -1,0 +1,132 @@
+//! `.summary` files: what a segment's transaction index and time index must contain.
+//!
+//! Kafka's formats cannot show that an index was removed or cut at an entry's end, and either changes what consumers
+//! read. The summary can. It is never synced, and a failed write is ignored: without a valid one the batches are scanned.
+//!
+//! ```text
+//! segment bytes u64 | largest timestamp i64 (−1: none) | .txnindex bytes u64 | .txnindex crc32c u32 | crc32c u32
+//! ```
+
+use std::path::PathBuf;
+
+use protocol::Offset;
+
+use super::Segment;
+use super::newest::Newest;
+use crate::{durable_file::read_if_present, error::StorageError, format::FileKind};
+
+const EXTENSION: &str = "summary";
+
+/// The summary of a segment of a given size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Summary {
+    size: u64,
+    largest_timestamp: i64,
+    aborted_len: u64,
+    aborted_crc: u32,
+}
+
+impl Summary {
+    /// `aborted` is the content of the transaction index, empty if there is none.
+    pub(super) fn new(size: u64, newest: Newest, aborted: &[u8]) -> Self {
+        Self {
+            size,
+            largest_timestamp: largest_timestamp(newest),
+            aborted_len: aborted.len() as u64,
+            aborted_crc: crc32c::crc32c(aborted),
+        }
+    }
+
+    pub(super) fn matches_aborted(&self, aborted: &[u8]) -> bool {
+        (self.aborted_len, self.aborted_crc) == (aborted.len() as u64, crc32c::crc32c(aborted))
+    }
+
+    pub(super) fn matches_newest(&self, newest: Newest) -> bool {
+        self.largest_timestamp == largest_timestamp(newest)
+    }
+
+    fn to_bytes(self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        bytes.extend(self.size.to_be_bytes());
+        bytes.extend(self.largest_timestamp.to_be_bytes());
+        bytes.extend(self.aborted_len.to_be_bytes());
+        bytes.extend(self.aborted_crc.to_be_bytes());
+        bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
+        bytes
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let (size, rest) = bytes.split_first_chunk()?;
+        let (largest_timestamp, rest) = rest.split_first_chunk()?;
+        let (aborted_len, rest) = rest.split_first_chunk()?;
+        let (aborted_crc, _) = rest.split_first_chunk()?;
+        let summary = Self {
+            size: u64::from_be_bytes(*size),
+            largest_timestamp: i64::from_be_bytes(*largest_timestamp),
+            aborted_len: u64::from_be_bytes(*aborted_len),
+            aborted_crc: u32::from_be_bytes(*aborted_crc),
+        };
+        (summary.to_bytes() == bytes).then_some(summary)
+    }
+}
+
+fn largest_timestamp(newest: Newest) -> i64 {
+    newest.map_or(-1, |(timestamp, _)| timestamp)
+}
+
+/// The base offset in the name of a summary file.
+pub(crate) fn summary_base(name: &str) -> Option<Offset> {
+    let stem = name.strip_suffix(EXTENSION)?;
+    let (base, _) = FileKind::parse(&format!("{stem}{}", FileKind::Log.extension()))?;
+    Some(base)
+}
+
+impl Segment {
+    fn summary_path(&self) -> PathBuf {
+        self.path(FileKind::Log).with_extension(EXTENSION)
+    }
+
+    /// The stored summary, unless it is missing, damaged, or from when the segment had another size.
+    pub(super) fn summary(&self) -> Result<Option<Summary>, StorageError> {
+        if self.size() == 0 {
+            return Ok(Some(Summary::new(0, None, &[])));
+        }
+        let path = self.summary_path();
+        let bytes = read_if_present(&path).map_err(StorageError::io("read", &path))?;
+        let summary = bytes.as_deref().and_then(Summary::from_bytes);
+        Ok(summary.filter(|summary| summary.size == self.size()))
+    }
+
+    /// Returns whether it succeeded. An empty segment needs no file.
+    pub(super) fn write_summary(&self, summary: Summary) -> bool {
+        if summary.size == 0 {
+            return true;
+        }
+        let path = self.summary_path();
+        let written = std::fs::write(&path, summary.to_bytes());
+        if let Err(error) = &written {
+            tracing::debug!(path = %path.display(), %error, "cannot write the segment's summary");
+        }
+        written.is_ok()
+    }
+
+    /// A summary that stays behind is removed when the log is opened.
+    pub(super) fn remove_summary(&self) {
+        let _ = std::fs::remove_file(self.summary_path());
+    }
+
+    /// Writes the summary of a segment whose index files compaction has just written.
+    pub(crate) fn summarize_compacted(&self) {
+        let aborted = read_if_present(&self.path(FileKind::TransactionIndex));
+        if let (Ok(aborted), Ok(newest)) = (aborted, self.newest()) {
+            self.write_summary(Summary::new(self.size(), newest, &aborted.unwrap_or_default()));
+        }
+    }
+
+    /// Whether a valid summary confirms the largest timestamp of the indexes.
+    pub(crate) fn confirms_newest(&self, newest: Newest) -> Result<bool, StorageError> {
+        Ok(self
+            .summary()?
+            .is_some_and(|summary| summary.matches_newest(newest)))
+    }
+}
