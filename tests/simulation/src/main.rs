@@ -22,6 +22,10 @@ struct Arguments {
     /// Simulate transactions: clients, coordinators and partitions, in a world of their own.
     #[arg(long, conflicts_with = "mutation")]
     transactions: bool,
+    /// With --transactions, a rule to take out, which the invariants must find: unknown-means-deleted,
+    /// removal-ignores-replicas, and others that an unknown name lists.
+    #[arg(long, requires = "transactions")]
+    fault: Option<transactions::Fault>,
 }
 
 fn mutation(name: &str) -> Result<Mutation, String> {
@@ -38,14 +42,18 @@ fn main() -> std::process::ExitCode {
         from,
         mutation,
         transactions,
+        fault,
     } = Arguments::parse();
     let seeds = from..from + seeds;
     let broken = if transactions {
         let mut counts = transactions::Counts::default();
         run_all(seeds, &mut counts, |seed, counts| {
-            let report = transactions::run(seed, None);
+            let report = transactions::run(seed, fault);
             *counts += report.counts;
-            let again = format!("cargo run -p simulation -- --transactions --seeds 1 --from {seed}");
+            let fault = fault
+                .map(|fault| format!(" --fault {}", fault.name()))
+                .unwrap_or_default();
+            let again = format!("cargo run -p simulation -- --transactions{fault} --seeds 1 --from {seed}");
             let (invariant, what) = report.violation?;
             Some((invariant, format!("{invariant}: {what}\n  {again}")))
         })

@@ -87,3 +87,29 @@ fn markers_that_a_new_coordinator_forgets_are_found() {
         &["EventuallyCommits", "NoTransactionHangs"],
     );
 }
+
+/// The seed breaks `invariant` with the rule taken out, and nothing with it.
+fn fails_only_without_the_rule(seed: u64, fault: Fault, invariant: &str) {
+    let violation = run(seed, Some(fault)).violation;
+    assert_eq!(
+        violation.as_ref().map(|(broken, _)| *broken),
+        Some(invariant),
+        "{violation:?}"
+    );
+    assert_eq!(run(seed, None).violation, None);
+}
+
+#[test]
+fn a_marker_that_a_lagging_coordinator_drops_is_found() {
+    fails_only_without_the_rule(4, Fault::UnknownMeansDeleted, "AllOrNothing");
+}
+
+#[test]
+fn a_marker_that_goes_to_the_predecessor_of_a_re_created_topic_is_found() {
+    fails_only_without_the_rule(5, Fault::TopicIdsIgnored, "NoTransactionHangs");
+}
+
+#[test]
+fn a_marker_that_compaction_removes_while_a_replica_is_down_is_found() {
+    fails_only_without_the_rule(0, Fault::RemovalIgnoresReplicas, "ReplicasAgree");
+}

@@ -1,7 +1,7 @@
 //! Clients that read, process and write: each copies its own input, record by record, and commits how far it has come
 //! together with what it has written. What they do is what Java's producer does.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator::transaction::{
     AddPartitions, EndTransaction, InitializeProducer, Partitions, Producer, TransactionRequest,
@@ -10,6 +10,7 @@ use coordinator::transaction::{
 use protocol::batch::{TransactionEnd, TransactionVersion};
 use protocol::{CONSUMER_OFFSETS, ErrorCode, PartitionIndex, ProducerId, TRANSACTION_STATE, TopicName};
 
+use super::topics::Transient;
 use crate::random::Random;
 
 /// Partitions that are written to.
@@ -25,6 +26,8 @@ pub(super) enum Place {
     Output(usize),
     Offsets,
     State,
+    /// Of a topic that comes and goes.
+    Transient(Transient),
 }
 
 impl Place {
@@ -33,6 +36,7 @@ impl Place {
             Self::Output(partition) => ("output", partition as i32),
             Self::Offsets => (CONSUMER_OFFSETS, 0),
             Self::State => (TRANSACTION_STATE, 0),
+            Self::Transient(transient) => return (transient.topic(), transient.tp().partition),
         };
         (
             TopicName::new(topic).expect("a topic's name"),
@@ -40,6 +44,11 @@ impl Place {
         )
     }
 
+    pub(super) fn is_transient(topic: &TopicName) -> bool {
+        topic.as_str().starts_with("transient")
+    }
+
+    /// A partition that is always there.
     pub(super) fn of(topic: &TopicName, partition: PartitionIndex) -> Self {
         if topic.as_str() == CONSUMER_OFFSETS {
             Self::Offsets
@@ -77,6 +86,8 @@ pub(super) struct Open {
     /// Partition and value of each record.
     pub(super) records: Vec<(usize, u64)>,
     pub(super) written: usize,
+    /// Gets one more record before the others, unless it turns out to be deleted.
+    pub(super) transient: Option<Transient>,
     pub(super) added: BTreeSet<Place>,
     position_committed: bool,
     end: TransactionEnd,
@@ -91,6 +102,7 @@ pub(super) struct Client {
     pub(super) version: TransactionVersion,
     pub(super) me: Option<Producer>,
     pub(super) sequences: [i32; PARTITIONS],
+    pub(super) transient_sequences: BTreeMap<Transient, i32>,
     pub(super) wish: Wish,
     /// Counts what was sent: answers to earlier requests are not heard.
     pub(super) attempt: u64,
@@ -135,6 +147,7 @@ impl Client {
             version,
             me: None,
             sequences: [0; PARTITIONS],
+            transient_sequences: BTreeMap::new(),
             wish: Wish::Initialize(None),
             attempt: 0,
             position: 0,
@@ -178,7 +191,13 @@ impl Client {
     }
 
     /// Begins to copy the next inputs.
-    pub(super) fn begin(&mut self, number: usize, now_ms: u64, random: &mut Random) -> &Open {
+    pub(super) fn begin(
+        &mut self,
+        number: usize,
+        now_ms: u64,
+        transient: Option<Transient>,
+        random: &mut Random,
+    ) -> &Open {
         let count = random.between(1, MOST);
         let records = (0..count).map(|index| {
             let input = self.position + index;
@@ -189,6 +208,7 @@ impl Client {
             began_ms: now_ms,
             records: records.collect(),
             written: 0,
+            transient,
             added: BTreeSet::new(),
             position_committed: false,
             end: if random.chance(20) {
@@ -203,11 +223,12 @@ impl Client {
     }
 
     fn next_wish(&self, open: &Open) -> Wish {
-        let place = match open.records.get(open.written) {
+        let place = match (open.transient, open.records.get(open.written)) {
             _ if open.failed => return Wish::End(TransactionEnd::Abort),
-            Some(&(partition, _)) => Place::Output(partition),
-            None if open.position_committed => return Wish::End(open.end),
-            None => Place::Offsets,
+            (Some(transient), _) => Place::Transient(transient),
+            (None, Some(&(partition, _))) => Place::Output(partition),
+            (None, None) if open.position_committed => return Wish::End(open.end),
+            (None, None) => Place::Offsets,
         };
         if self.version == TransactionVersion::V1 && !open.added.contains(&place) {
             Wish::Add(place)
@@ -229,6 +250,7 @@ impl Client {
             Answer::Producer(producer) => {
                 if self.me.replace(producer) != Some(producer) {
                     self.sequences = [0; PARTITIONS];
+                    self.transient_sequences.clear();
                 }
                 let Wish::End(end) = self.wish else {
                     self.wish = Wish::Position;
@@ -253,9 +275,13 @@ impl Client {
                         open.added.insert(place);
                     }
                     Wish::Write => {
-                        let (partition, _) = open.records[open.written];
-                        self.sequences[partition] += 1;
-                        open.written += 1;
+                        if let Some(transient) = open.transient.take() {
+                            *self.transient_sequences.entry(transient).or_default() += 1;
+                        } else {
+                            let (partition, _) = open.records[open.written];
+                            self.sequences[partition] += 1;
+                            open.written += 1;
+                        }
                     }
                     Wish::CommitPosition => open.position_committed = true,
                     Wish::Initialize(_) | Wish::Position | Wish::End(_) => {
@@ -270,6 +296,14 @@ impl Client {
     }
 
     fn refused(&mut self, code: ErrorCode) -> Heard {
+        if code == ErrorCode::UnknownTopicOrPartition
+            && let Some(mut open) = self.open.take()
+        {
+            open.transient = None;
+            self.wish = self.next_wish(&open);
+            self.open = Some(open);
+            return Heard::Next;
+        }
         if code.is_retriable() {
             return Heard::Again;
         }

@@ -22,7 +22,7 @@ struct Life {
 pub(super) struct Judge {
     transactions: Vec<Life>,
     /// What a reader of committed records was given last of each partition, and up to where.
-    read: [(Offset, Vec<u64>); PARTITIONS],
+    read: BTreeMap<usize, (Offset, Vec<u64>)>,
     /// The last epoch in which each producer id was given to a client.
     given: BTreeMap<ProducerId, ProducerEpoch>,
     pub(super) broken: Option<(&'static str, String)>,
@@ -45,6 +45,11 @@ impl Judge {
         });
     }
 
+    /// A record in a transient partition was acknowledged. Those are numbered from [`PARTITIONS`] on.
+    pub(super) fn also_written(&mut self, transaction: usize, partition: usize, value: u64) {
+        self.transactions[transaction].values.push((partition, value));
+    }
+
     pub(super) fn commit_asked(&mut self, transaction: usize) {
         self.transactions[transaction].commit_asked = true;
     }
@@ -61,7 +66,7 @@ impl Judge {
     }
 
     pub(super) fn read(&mut self, partition: usize, until: Offset, values: Vec<u64>) {
-        let (last, before) = &self.read[partition];
+        let (last, before) = &*self.read.entry(partition).or_default();
         if until < *last {
             let what = format!("of partition {partition}: {until} after {last}");
             return self.fail("LastStableOffsetMonotone", what);
@@ -75,18 +80,20 @@ impl Judge {
             );
             return self.fail("CommittedReadsAreFinal", what);
         }
-        self.read[partition] = (until, values);
+        self.read.insert(partition, (until, values));
     }
 
     /// Compares everything with what each partition shows in the end, and with how far each copier has come.
     pub(super) fn at_the_end(&mut self, positions: &[u64]) {
-        let shown: Vec<BTreeSet<u64>> = self
+        let shown: BTreeMap<usize, BTreeSet<u64>> = self
             .read
             .iter()
-            .map(|(_, values)| values.iter().copied().collect())
+            .map(|(&partition, (_, values))| (partition, values.iter().copied().collect()))
             .collect();
-        for (number, life) in self.transactions.clone().into_iter().enumerate() {
-            let is_shown = |&(partition, value): &(usize, u64)| shown[partition].contains(&value);
+        for (number, mut life) in self.transactions.clone().into_iter().enumerate() {
+            // Deleted partitions are not read.
+            life.values.retain(|(partition, _)| shown.contains_key(partition));
+            let is_shown = |&(partition, value): &(usize, u64)| shown[&partition].contains(&value);
             let count = life.values.iter().filter(|value| is_shown(value)).count();
             if count != 0 && count != life.values.len() {
                 let what = format!("{count} of {} records of transaction {number}", life.values.len());
@@ -106,7 +113,7 @@ impl Judge {
             }
         }
         let mut copies: BTreeMap<(usize, u64), usize> = BTreeMap::new();
-        for value in self.read.iter().flat_map(|(_, values)| values) {
+        for value in self.read.range(..PARTITIONS).flat_map(|(_, (_, values))| values) {
             *copies.entry(copied(*value)).or_default() += 1;
         }
         let wanted = (0..)

@@ -25,6 +25,7 @@ use super::client::{Answer, Place};
 use super::host::{Host, Leaving, mark, replay};
 use super::log::{Content, Log, Writer};
 use super::pending::{PendingMarkers, Place as Named, Sending, Whereabouts};
+use super::topics::Topics;
 use super::world::{Event, Sender, World};
 
 /// As `add.partitions.to.txn.retry.backoff`.
@@ -105,7 +106,9 @@ pub(super) enum Waiter {
 /// A broker that sees to markers.
 #[derive(Debug, Default)]
 pub(super) struct Seat {
-    markers: PendingMarkers,
+    pub(super) markers: PendingMarkers,
+    /// The metadata offset that it has applied, while it lags.
+    pub(super) stuck_at: Option<usize>,
     /// When it looks after them by itself.
     alarm: Option<u64>,
 }
@@ -121,6 +124,11 @@ fn group(name: usize) -> StrBytes {
 impl World {
     pub(super) fn serve(&mut self, sender: Sender, asked: Asked) {
         match asked {
+            Asked::Transaction(TransactionRequest::Add(add))
+                if !self.coordinator_knows(&add.partitions, None) =>
+            {
+                self.answer(sender, Answer::Refused(ErrorCode::UnknownTopicOrPartition));
+            }
             Asked::Transaction(request) => self.ask_coordinator(Asker::Client(sender), request),
             Asked::Write(entering) => self.enter(entering),
             Asked::Position(name) => {
@@ -135,6 +143,9 @@ impl World {
     /// Finds out whether the coordinator has to be asked before something is appended.
     fn enter(&mut self, mut entering: Entering) {
         let log = &self.logs[&entering.place];
+        if log.leader.is_none() && self.topics.is_deleted(entering.place) {
+            return self.refuse(&entering, ErrorCode::UnknownTopicOrPartition);
+        }
         if log.leader.is_none() {
             return self.refuse(&entering, ErrorCode::NotLeaderOrFollower);
         }
@@ -170,6 +181,9 @@ impl World {
     pub(super) fn ask_for_leader(&mut self, entering: Box<Entering>) {
         let transactional_id = entering.id.clone();
         let (producer, partitions) = (entering.producer, entering.place.partitions());
+        if !self.coordinator_knows(&partitions, Some(entering.place)) {
+            return self.tell(Asker::Leader(entering), Err(ErrorCode::UnknownTopicOrPartition));
+        }
         let request = match entering.version {
             TransactionVersion::V1 => TransactionRequest::Verify(VerifyPartitions {
                 transactional_id,
@@ -210,7 +224,9 @@ impl World {
             Err(code) => {
                 let told = match (code, entering.version) {
                     (ErrorCode::ConcurrentTransactions, TransactionVersion::V1)
-                    | (ErrorCode::RequestTimedOut, _) => ErrorCode::NotEnoughReplicas,
+                    | (ErrorCode::RequestTimedOut | ErrorCode::UnknownTopicOrPartition, _) => {
+                        ErrorCode::NotEnoughReplicas
+                    }
                     (code, _) if is_elsewhere(code) => ErrorCode::NotEnoughReplicas,
                     (ErrorCode::ProducerFenced, _) => ErrorCode::InvalidProducerEpoch,
                     (code, _) => code,
@@ -284,7 +300,7 @@ impl World {
             }
         }
         match place {
-            Place::Output(_) => {}
+            Place::Output(_) | Place::Transient(_) => {}
             Place::Offsets => {
                 let leaving = self.groups.as_mut().map(|host| host.committed(high_watermark));
                 self.tell_of_groups(leaving.unwrap_or_default());
@@ -313,7 +329,7 @@ impl World {
             }
         }
         match place {
-            Place::Output(_) => {}
+            Place::Output(_) | Place::Transient(_) => {}
             Place::Offsets => {
                 for sender in self.groups.take().into_iter().flat_map(Host::resign) {
                     self.answer(sender, Answer::Refused(ErrorCode::NotCoordinator));
@@ -345,13 +361,14 @@ impl World {
                     self.seats.remove(&seat);
                     self.seats.insert(seat + 1, Seat::default());
                 }
-                _ => {}
+                // It has applied its own election, and so all that came before.
+                _ => self.seats.entry(seat).or_default().stuck_at = None,
             }
         }
         self.cluster_changed();
     }
 
-    fn coordinating(&self) -> u64 {
+    pub(super) fn coordinating(&self) -> u64 {
         *self.seats.last_key_value().expect("somebody coordinates").0
     }
 
@@ -371,14 +388,14 @@ impl World {
                 }
                 self.release(place);
             }
-            Place::Output(_) | Place::Offsets | Place::State => {}
+            Place::Output(_) | Place::Transient(_) | Place::Offsets | Place::State => {}
         }
     }
 
     fn compare_with_replay(&mut self, place: Place) {
         let (now, log) = (self.now(), &self.logs[&place]);
         let differs = match place {
-            Place::Output(_) => false,
+            Place::Output(_) | Place::Transient(_) => false,
             Place::Offsets => self.groups.as_ref().is_some_and(|host| {
                 let replayed: GroupShard = replay(log, &GroupContext::default());
                 replayed.snapshot() != host.shard.snapshot()
@@ -537,7 +554,7 @@ impl World {
         self.began + Duration::from_millis(self.now_ms)
     }
 
-    fn cluster_changed(&mut self) {
+    pub(super) fn cluster_changed(&mut self) {
         let seats: Vec<u64> = self.seats.keys().copied().collect();
         for seat in seats {
             if let Some(Seat { markers, .. }) = self.seats.get_mut(&seat) {
@@ -557,12 +574,13 @@ impl World {
         }
     }
 
-    fn attend(&mut self, number: u64) {
+    pub(super) fn attend(&mut self, number: u64) {
         let (now, now_ms, logs) = (self.instant(), self.now_ms, &self.logs);
         let Some(seat) = self.seats.get_mut(&number) else {
             return;
         };
-        let todo = seat.markers.due(now, |place| find(logs, place));
+        let (topics, stuck_at) = (&self.topics, seat.stuck_at);
+        let todo = seat.markers.due(now, |place| find(logs, topics, stuck_at, place));
         if let Some(due) = seat.markers.next_deadline() {
             // The next whole millisecond, and never this one again.
             let pause = (due.saturating_duration_since(now).as_micros().div_ceil(1_000) as u64).max(1);
@@ -570,6 +588,13 @@ impl World {
                 seat.alarm = Some(now_ms + pause);
                 self.after(pause, Event::Attend(number));
             }
+        }
+        if let Some(check) = todo.check {
+            let delay = self.delay();
+            self.after(
+                delay,
+                Event::CheckMetadata(number, check, self.topics.committed()),
+            );
         }
         for sending in todo.calls.into_values().flatten() {
             self.send_marker(number, Box::new(sending));
@@ -601,7 +626,8 @@ impl World {
 
     /// A marker reaches the leader of its partition.
     pub(super) fn mark(&mut self, sending: Box<Sending>, seat: Option<u64>) {
-        let place = Place::of(&sending.place.0, sending.place.1);
+        let transient = self.topics.place_of(sending.tp);
+        let place = transient.unwrap_or_else(|| Place::of(&sending.place.0, sending.place.1));
         let end = EndTransaction {
             producer_id: sending.producer.id,
             producer_epoch: sending.producer.epoch,
@@ -650,7 +676,17 @@ fn caller(api_version: i16) -> Caller {
     }
 }
 
-fn find(logs: &std::collections::BTreeMap<Place, Log>, (topic, partition): &Named) -> Whereabouts {
+/// Where a broker whose metadata is stuck at this offset, or up to date, finds a partition.
+fn find(
+    logs: &std::collections::BTreeMap<Place, Log>,
+    topics: &Topics,
+    stuck_at: Option<usize>,
+    named: &Named,
+) -> Whereabouts {
+    let (topic, partition) = named;
+    if Place::is_transient(topic) {
+        return Whereabouts::of(topics.image(stuck_at), named);
+    }
     let tp = TopicPartition::new(TopicId(uuid::Uuid::nil()), *partition);
     match logs[&Place::of(topic, *partition)].leader {
         Some(leader) => Whereabouts::LedBy(leader, tp),

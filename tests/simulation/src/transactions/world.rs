@@ -14,11 +14,13 @@ use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerEpoch, Producer
 use storage::producers::{Origin, Permit};
 
 use super::client::{Answer, Client, Heard, PARTITIONS, Place, TIMEOUT_MS, Wish};
+use super::compaction::CompactedPartition;
 use super::host::Host;
 use super::judge::Judge;
 use super::log::{Content, Log};
-use super::pending::Sending;
+use super::pending::{MetadataCheck, Sending};
 use super::serving::{Asked, Asker, Entering, Seat, Waiter, What};
+use super::topics::Topics;
 use super::{Counts, Fault, Report};
 use crate::random::Random;
 
@@ -61,6 +63,16 @@ pub(super) enum Event {
     Read,
     Trouble,
     Lead(Place),
+    /// A topic is created, extended, deleted or re-created.
+    ChangeTopics,
+    /// The leader of a deleted partition applies the deletion.
+    ApplyDeletion(Place),
+    /// A broker whose metadata had stalled catches up.
+    CatchUp(u64),
+    /// A broker has the controller's committed offset, and waits for its image to reach it.
+    CheckMetadata(u64, MetadataCheck, usize),
+    /// A replica of the compacted partition fetches, compacts, goes down, returns or becomes the leader.
+    Compaction,
 }
 
 /// By time, then by the order in which it was foreseen.
@@ -103,7 +115,9 @@ pub(super) struct World {
     committed_ms: [u64; COPIERS],
     producer_ids: i64,
     brokers: i32,
-    counts: Counts,
+    pub(super) topics: Topics,
+    compacted: CompactedPartition,
+    pub(super) counts: Counts,
     judge: Judge,
 }
 
@@ -152,6 +166,8 @@ impl World {
             committed_ms: [0; COPIERS],
             producer_ids: 100,
             brokers: 1,
+            topics: Topics::new(),
+            compacted: CompactedPartition::new(seed, fault),
             counts: Counts::default(),
             judge: Judge::default(),
             random,
@@ -174,8 +190,12 @@ impl World {
             let event = Event::Replicated(place, log.epoch, log.end());
             world.after(1, event);
         }
-        for event in [Event::Tick, Event::Read, Event::Trouble] {
+        for event in [Event::Tick, Event::Read, Event::Trouble, Event::Compaction] {
             world.after(100, event);
+        }
+        // The other seeds spend all their time on leaders, coordinators and clients.
+        if !matches!(seed % 5, 1 | 2) {
+            world.after(100, Event::ChangeTopics);
         }
         world
     }
@@ -288,6 +308,11 @@ impl World {
                 self.after(200, Event::Read);
             }
             Event::Trouble => self.trouble(),
+            Event::ChangeTopics => self.change_topics(),
+            Event::ApplyDeletion(place) => self.resign(place),
+            Event::CatchUp(seat) => self.catch_up(seat),
+            Event::CheckMetadata(seat, check, offset) => self.check_metadata(seat, check, offset),
+            Event::Compaction => self.compact(),
             Event::Lead(place) => {
                 self.brokers += 1;
                 let leader = BrokerId(self.brokers);
@@ -342,12 +367,17 @@ impl World {
         let asked = match (client.request(fresh), &client.open, client.me) {
             (Some(request), ..) => Asked::Transaction(request),
             (None, Some(open), Some(producer)) => {
-                let (place, what) = match open.records.get(open.written) {
-                    Some(&(partition, value)) => {
+                let (place, what) = match (open.transient, open.records.get(open.written)) {
+                    (Some(transient), _) => {
+                        let sequence = client.transient_sequences.get(&transient).copied().unwrap_or(0);
+                        let value = open.records[0].1;
+                        (Place::Transient(transient), What::Record { sequence, value })
+                    }
+                    (None, Some(&(partition, value))) => {
                         let sequence = client.sequences[partition];
                         (Place::Output(partition), What::Record { sequence, value })
                     }
-                    None => {
+                    (None, None) => {
                         let position = client.position + open.records.len() as u64;
                         (Place::Offsets, What::Position(client.name, position))
                     }
@@ -383,6 +413,9 @@ impl World {
 
     fn answered(&mut self, sender: Sender, answer: Answer) {
         let now_ms = self.now_ms;
+        if answer == Answer::Done {
+            self.note_transient_record(sender);
+        }
         let Some(client) = self.current(sender) else {
             return;
         };
@@ -417,11 +450,28 @@ impl World {
             || heard == Heard::Ended(TransactionEnd::Commit) && goes_on && self.random.chance(60);
         if knows_position {
             let number = self.judge.next_transaction();
-            let open = self.clients[sender.client].begin(number, now_ms, &mut self.random);
+            let transient = self.topics.newest().filter(|_| self.random.chance(50));
+            let open = self.clients[sender.client].begin(number, now_ms, transient, &mut self.random);
             self.judge.begun(open.records.clone());
         }
         let pause = self.random.between(0, 20);
         self.again(sender, pause);
+    }
+
+    /// If the client was waiting for a write to a transient partition, that record is part of its transaction.
+    fn note_transient_record(&mut self, sender: Sender) {
+        let writing = self.current(sender).filter(|client| client.wish == Wish::Write);
+        let open = writing.and_then(|client| client.open.as_ref());
+        if let Some((number, value, Some(transient))) =
+            open.map(|open| (open.number, open.records[0].1, open.transient))
+            && let Some(index) = self
+                .topics
+                .partitions
+                .iter()
+                .position(|&other| other == transient)
+        {
+            self.judge.also_written(number, PARTITIONS + index, value);
+        }
     }
 
     fn fenced(&mut self, sender: Sender, code: ErrorCode) {
@@ -462,6 +512,23 @@ impl World {
         }
         let pause = self.random.between(100, 1_500);
         self.after(pause, Event::Trouble);
+    }
+
+    fn compact(&mut self) {
+        let outcome = if self.is_troubled() {
+            self.after(50, Event::Compaction);
+            let log = &self.logs[&Place::Output(0)];
+            let committed = log
+                .batches
+                .partition_point(|batch| batch.header.base_offset < log.high_watermark);
+            self.compacted
+                .step(&log.batches[..committed], self.now_ms, &mut self.counts)
+        } else {
+            self.compacted.settle(&mut self.counts)
+        };
+        if let Err((invariant, what)) = outcome {
+            self.judge.fail(invariant, what);
+        }
     }
 
     /// It dies, or stands still, or is replaced and does not know.
@@ -525,6 +592,13 @@ impl World {
             return;
         }
         self.read();
+        self.logs.retain(|&place, _| !self.topics.is_deleted(place));
+        for (index, &transient) in self.topics.partitions.iter().enumerate() {
+            if let Some(log) = self.logs.get_mut(&Place::Transient(transient)) {
+                let (until, values) = (log.last_stable_offset(), log.read_committed());
+                self.judge.read(PARTITIONS + index, until, values);
+            }
+        }
         for (&place, log) in &mut self.logs {
             let open = log.producers.open_transactions().next();
             if let Some(open) = open {
