@@ -6,13 +6,15 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{
     EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProduceRequest, ProducerId, TransactionalId,
 };
-use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::grpc::v1::fetch_request::Start;
+use protocol::grpc::v1::relay_client::RelayClient;
 use protocol::grpc::v1::reset_group_offsets_request::To;
 use protocol::grpc::v1::{
-    AssignedTopic, FetchRequest, IsolationLevel, LatestOffset, ResetGroupOffsetsRequest, SearchRequest,
+    AssignedTopic, FetchRequest, InternalHello, IsolationLevel, LatestOffset, RelayJoinTransactionRequest,
+    ResetGroupOffsetsRequest, SearchRequest, TransactionProtocol,
 };
+use protocol::{ErrorCode, LOWEST_INTERNAL_VERSION, TopicId};
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, next, run};
@@ -181,6 +183,53 @@ fn the_end_of_a_partition_is_its_last_stable_offset_for_every_committed_reader()
                 values.extend(records.into_iter().filter_map(|record| record.value));
             }
             assert_eq!(values, ["debit", "credit"]);
+        }
+    });
+}
+
+/// The test plays a leader whose metadata is ahead of the coordinator's.
+#[test]
+fn a_coordinator_adds_no_partition_that_its_metadata_lacks() {
+    run(async {
+        let cluster = Cluster::shared();
+        let known = "known-to-the-coordinator";
+        cluster.topic(known, &[&[1]], &[]).await;
+        let mut producer = Producer::start(&cluster, known).await;
+        producer.write(known, "begins the transaction").await;
+        let internal_port = cluster.address(coordinator(&cluster, known).await).port() + 10_000;
+        let mut relay = RelayClient::connect(format!("http://127.0.0.1:{internal_port}"))
+            .await
+            .unwrap();
+        let unknown = Some(ErrorCode::UnknownTopicOrPartition.code().into());
+        for (topic, partition, topic_id, expected) in [
+            ("created-a-moment-ago", 0, None, unknown),
+            (known, 1, None, unknown),
+            (known, 0, Some(TopicId::random()), unknown),
+            (known, 0, None, None),
+        ] {
+            let request = RelayJoinTransactionRequest {
+                hello: Some(InternalHello {
+                    node_id: 9,
+                    protocol_version: LOWEST_INTERNAL_VERSION,
+                    expected_node_id: -1,
+                    ..InternalHello::default()
+                }),
+                transactional_id: known.to_owned(),
+                producer_id: producer.number.0,
+                producer_epoch: producer.epoch.into(),
+                partitions: vec![AssignedTopic {
+                    topic: topic.to_owned(),
+                    partitions: vec![partition],
+                }],
+                protocol: TransactionProtocol::V2.into(),
+                topic_ids: topic_id.iter().map(|id| id.to_vec().into()).collect(),
+            };
+            let response = relay.join_transaction(request).await.unwrap().into_inner();
+            assert_eq!(
+                response.error.map(|error| error.code),
+                expected,
+                "{topic}-{partition}, {topic_id:?}"
+            );
         }
     });
 }

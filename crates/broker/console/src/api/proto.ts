@@ -665,6 +665,7 @@ export interface ResetGroupOffsetsRequest {
   shiftBy?: string;
   durationMs?: string;
   execute: boolean;
+  readCommitted: boolean;
 }
 
 export type EarliestOffset = Record<string, never>;
@@ -694,6 +695,7 @@ export interface OffsetQuery {
   earliest?: EarliestOffset;
   latest?: LatestOffset;
   timestampMs?: string;
+  readCommitted: boolean;
 }
 
 export interface AdminListOffsetsResponse {
