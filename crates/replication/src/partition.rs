@@ -80,6 +80,8 @@ struct Core {
     /// The log's end as of the last finished change, and what of it is durable.
     end: Offset,
     durable: Offset,
+    /// The log start as of the last event. Retention moves it without one, so the next tick announces that.
+    start: Offset,
     /// Epoch of the last batch; changes together with `end`.
     last_epoch: Option<LeaderEpoch>,
     /// `acks=all`: waiting for the high watermark.
@@ -176,6 +178,7 @@ impl Core {
         let log = self.view(&partition.log.load());
         // Retention may have passed what this replica knew to be committed; what is gone was.
         after.high_watermark_moved |= self.state.on_log_start(log.start);
+        after.moved |= std::mem::replace(&mut self.start, log.start) != log.start;
         let facts = Facts {
             log,
             brokers: &**image,
@@ -269,6 +272,7 @@ impl Partition {
                 state,
                 end: view.end,
                 durable: view.durable,
+                start: view.start,
                 last_epoch: last_epoch(&log, view.end),
                 committed: Waiters::default(),
                 durable_here: Waiters::default(),

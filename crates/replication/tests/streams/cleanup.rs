@@ -191,3 +191,32 @@ async fn a_tombstone_waits_for_a_replica_that_is_down_and_then_leaves_an_idle_pa
     eventually("the removal", || nodes.iter().all(|node| stored(node, tp) == [2])).await;
     stop(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn followers_of_an_idle_partition_follow_the_leaders_retention() {
+    let cluster = Cluster::with_brokers(&ALL);
+    let tp = cluster.create_topic("events", &ALL);
+    let nodes = start(&cluster).await;
+    append(&nodes[0].broker.partition(tp), &["a", "b"], Acks::All)
+        .await
+        .expect("kept");
+    assert_same(&nodes, tp).await;
+    let delete_below = |node: &Node| {
+        node.broker
+            .manager
+            .cleanup_bounds(tp)
+            .expect("online")
+            .delete_below
+    };
+    assert_eq!([0, 1].map(|at| delete_below(&nodes[at])), [Offset(2), Offset(0)]);
+    let log = nodes[0].broker.partition(tp).log();
+    assert_eq!(
+        log.delete_expired(Some(i64::MAX), Offset(2)).expect("retention"),
+        1
+    );
+    eventually("the new log start", || {
+        nodes.iter().all(|node| delete_below(node) == Offset(2))
+    })
+    .await;
+    stop(nodes).await;
+}
