@@ -22,11 +22,6 @@ pub(super) struct Consoles {
 
 impl Consoles {
     pub(super) fn new(config: &BrokerConfig, identity: Arc<NodeIdentity>) -> Self {
-        let advertised = config.advertised.iter().map(|endpoint| endpoint.host.clone());
-        let bound = config.listeners.iter().map(|listener| listener.bind.host.clone());
-        let own = advertised
-            .chain(bound)
-            .chain(config.console.hosts.iter().cloned());
         Self {
             rights: ConsoleRights {
                 access: config.console.access,
@@ -36,7 +31,7 @@ impl Consoles {
                     Judged::ByNobody
                 },
             },
-            names: Names::new(own),
+            names: host_names(config),
             identity,
             calls: JsonCalls::new(),
         }
@@ -56,6 +51,17 @@ impl Consoles {
         };
         console.router()
     }
+}
+
+/// The names by which a browser may reach this broker.
+pub(super) fn host_names(config: &BrokerConfig) -> Names {
+    let advertised = config.advertised.iter().map(|endpoint| endpoint.host.clone());
+    let bound = config.listeners.iter().map(|listener| listener.bind.host.clone());
+    Names::new(
+        advertised
+            .chain(bound)
+            .chain(config.console.hosts.iter().cloned()),
+    )
 }
 
 /// What answers while the broker cannot.

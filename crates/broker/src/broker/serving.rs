@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 use super::client_port::KafkaPort;
-use super::consoles::Consoles;
+use super::consoles::{Consoles, host_names};
 use super::ports::{BoundPort, BoundPorts};
 use super::readiness::{InitialSync, readiness};
 use super::start::Base;
@@ -67,6 +67,7 @@ impl Serving {
         let (status, sync) = (self.status.clone(), self.initial_sync.clone());
         let ready = Arc::new(move || readiness(*status.borrow(), *sync.borrow()));
         http::router(self.metrics.clone(), ready, grpc)
+            .layer(axum::Extension(host_names(&self.context.config)))
     }
 
     fn serve_internal(

@@ -119,6 +119,7 @@ async fn collect(broker: &BrokerContext) -> Result<DiagnoseBrokerResponse, Statu
             .collect(),
         brokers,
         controllers,
+        internal_port_bypasses_acls: config.authorizer.is_some() && !config.node_tls.is_required(),
         node_certificate_seconds_left: node_tls.map(|tls| seconds_left(&tls.certificate())),
     })
 }

@@ -1,6 +1,7 @@
 //! Pages for programs and people: `/metrics`, `/livez`, `/readyz`, and on client ports the console.
 
 pub(crate) mod console;
+mod cross_site;
 mod process;
 mod prometheus;
 
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::from_fn;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 pub use console::{ConsoleAccess, ConsoleSettings};
@@ -48,8 +50,10 @@ pub fn router(
         .route("/metrics", get(metrics_page))
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
+        .layer(from_fn(cross_site::guard_page))
         .with_state(Pages { metrics, readiness });
     grpc.into_axum_router()
+        .layer(from_fn(cross_site::require_grpc))
         .reset_fallback()
         .merge(pages)
         .fallback(not_found)

@@ -13,7 +13,6 @@ pub static KNOWN_BUT_ABSENT: &[&str] = &[
     "broker.id",
     "broker.id.generation.enable",
     "client.quota.callback.class",
-    "config.providers",
     "control.plane.listener.name",
     "controlled.shutdown.enable",
     "controlled.shutdown.max.retries",
@@ -236,13 +235,7 @@ pub static KNOWN_BUT_ABSENT: &[&str] = &[
 ];
 
 /// How keys begin whose rest is a plugin's or ZooKeeper's.
-pub static PREFIXES: &[&str] = &[
-    "config.providers.",
-    "password.encoder.",
-    "rlmm.config.",
-    "rsm.config.",
-    "zookeeper.",
-];
+pub static PREFIXES: &[&str] = &["password.encoder.", "rlmm.config.", "rsm.config.", "zookeeper."];
 
 /// Whether Kafka has this node key and Ottla does not: worth a warning, not an error.
 pub fn is_known_but_absent(key: &str) -> bool {

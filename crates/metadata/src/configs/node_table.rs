@@ -190,6 +190,14 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         "Default of the topic key `compression.zstd.level`.",
     ),
     fixed(
+        "config.providers",
+        ConfigKind::List,
+        None,
+        Valid::Any,
+        "The names of the [config providers](security.md#secrets-from-files-and-the-environment) that placeholders in this \
+         node's configuration may use. Each needs `config.providers.NAME.class`.",
+    ),
+    fixed(
         "connection.failed.authentication.delay.ms",
         ConfigKind::Int,
         Some("100"),

@@ -17,6 +17,8 @@ use metadata::{
 };
 use security::Secret;
 
+use super::providers;
+
 /// Environment variables that are not configuration keys.
 const RESERVED: [&str; 5] = [
     "OTTLA_BOOTSTRAP_SERVER",
@@ -78,7 +80,7 @@ impl Layers {
             let ours = key_of_variable(name);
             let is_ours = ours.is_some();
             let key = ours.unwrap_or_else(|| name.to_ascii_lowercase().replace('_', "."));
-            if is_ours || is_known_but_absent(&key) {
+            if is_ours || is_known_but_absent(&key) || key.starts_with(providers::PREFIX) {
                 self.environment.insert(key, value);
             } else {
                 self.strange_variables.push(variable);
@@ -98,15 +100,26 @@ impl Layers {
         Ok(self)
     }
 
-    /// Lays the sources over each other and validates every key and value.
-    pub(crate) fn resolve(self) -> Result<Properties, ConfigError> {
+    /// Lays the sources over each other, resolves placeholders, and validates every key and value.
+    pub(crate) fn resolve(self) -> anyhow::Result<Properties> {
         let mut values = self.file;
         values.extend(self.environment);
         values.extend(self.command_line);
+        let provided = providers::resolve_placeholders(&mut values)?;
         let (absent, mut values): (BTreeMap<_, _>, BTreeMap<_, _>) =
             values.into_iter().partition(|(key, _)| is_known_but_absent(key));
         for (key, value) in &values {
-            validate(Scope::Node, key, value)?;
+            validate(Scope::Node, key, value).map_err(|error| match error {
+                // What a provider supplies may be a secret.
+                ConfigError::InvalidValue { key, why, .. } if provided.contains(&key) => {
+                    ConfigError::InvalidValue {
+                        key,
+                        value: HIDDEN.to_owned(),
+                        why,
+                    }
+                }
+                error => error,
+            })?;
         }
         let mut secrets = BTreeMap::new();
         for (key, value) in &mut values {
@@ -190,6 +203,34 @@ mod tests {
             .expect("valid");
         assert_eq!(properties.secrets[key].expose(), "MARKER");
         assert!(!format!("{properties:?}").contains("MARKER"));
+    }
+
+    #[test]
+    fn a_placeholder_is_never_taken_for_the_password() {
+        let key = "listener.name.out.plain.sasl.jaas.config";
+        let with_placeholder = || layers().with_values([(key, "${env:CARGO_PKG_NAME}".to_owned())]);
+        let error = with_placeholder()
+            .resolve()
+            .expect_err("no provider is configured");
+        assert!(format!("{error:#}").contains("config.providers"), "{error:#}");
+        let class = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";
+        let variables = [
+            ("OTTLA_CONFIG_PROVIDERS", "env"),
+            ("OTTLA_CONFIG_PROVIDERS_ENV_CLASS", class),
+        ];
+        let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let properties = with_placeholder()
+            .with_environment(variables.into_iter())
+            .resolve()
+            .expect("valid");
+        assert_eq!(properties.secrets[key].expose(), "ottla");
+        assert!(properties.without_effect.is_empty());
+        for key in ["config.providers", "config.providers.env.class", key] {
+            assert!(
+                validate(Scope::Broker, key, "env").is_err(),
+                "{key} cannot be set at runtime"
+            );
+        }
     }
 
     #[test]

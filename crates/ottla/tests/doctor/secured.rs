@@ -137,12 +137,16 @@ fn logins_and_rights() {
             "super.users=User:admin",
         ],
     );
+    let open_internal_port = "internal-port: … of broker 1 requires no certificate. … bypass the ACLs.";
     let login = |mechanism, user| {
         format!(
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\n{module} username=\"{user}\" password=\"pw\";"
         )
     };
-    expect(&mut doctor_with(&cluster, port, &login("PLAIN", "admin")), &[]);
+    expect(
+        &mut doctor_with(&cluster, port, &login("PLAIN", "admin")),
+        &[open_internal_port],
+    );
     expect(
         &mut doctor_with(&cluster, port, &login("PLAIN", "alice")),
         &[
@@ -153,7 +157,10 @@ fn logins_and_rights() {
     );
     expect(
         &mut doctor_with(&cluster, port, &login("SCRAM-SHA-256", "admin")),
-        &["login: Broker 1 sends clients to …: the port takes PLAIN; you asked for SCRAM-SHA-256."],
+        &[
+            "login: Broker 1 sends clients to …: the port takes PLAIN; you asked for SCRAM-SHA-256.",
+            open_internal_port,
+        ],
     );
     expect_turned_away(
         &cluster,

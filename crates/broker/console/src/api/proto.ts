@@ -165,6 +165,7 @@ export interface DiagnoseBrokerResponse {
   brokers: PeerDiagnosis[];
   controllers: PeerDiagnosis[];
   nodeCertificateSecondsLeft?: string;
+  internalPortBypassesAcls: boolean;
 }
 
 export interface ListenerDiagnosis {

@@ -52,7 +52,7 @@ impl Names {
         Self(Arc::new(names.filter(|name| !name.is_empty()).collect()))
     }
 
-    fn has(&self, host: &str) -> bool {
+    pub(crate) fn has(&self, host: &str) -> bool {
         let host = bare(host).to_ascii_lowercase();
         let own = host == "localhost" || host.ends_with(".localhost");
         own || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback()) || self.0.contains(&host)
@@ -93,7 +93,7 @@ fn refuse<B>(names: &Names, request: &http::Request<B>) -> Option<String> {
     let Some(host) = authority.or_else(|| text(headers, &header::HOST)) else {
         return Some("the request does not say to which host it goes".to_owned());
     };
-    let Some((name, _)) = split(&host).filter(|(name, _)| names.has(name)) else {
+    let Some((name, _)) = split_authority(&host).filter(|(name, _)| names.has(name)) else {
         return Some(format!(
             "this broker does not know itself as {host:?}: add the name to ottla.console.hosts, or use one of \
              advertised.listeners"
@@ -101,7 +101,7 @@ fn refuse<B>(names: &Names, request: &http::Request<B>) -> Option<String> {
     };
     debug_assert!(!name.is_empty(), "no empty name is known");
     if let Some(origin) = text(headers, &header::ORIGIN)
-        && !is_own(&origin, &host)
+        && !is_own_origin(&origin, &host)
     {
         return Some(format!(
             "a page of {origin:?} asks, which is not this broker's own page"
@@ -132,7 +132,7 @@ fn text(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
 }
 
 /// Whether a page of this origin was loaded from this host and port.
-fn is_own(origin: &str, host: &str) -> bool {
+pub(crate) fn is_own_origin(origin: &str, host: &str) -> bool {
     let (authority, usual) = if let Some(authority) = origin.strip_prefix("https://") {
         (authority, 443)
     } else if let Some(authority) = origin.strip_prefix("http://") {
@@ -140,13 +140,14 @@ fn is_own(origin: &str, host: &str) -> bool {
     } else {
         return false;
     };
-    let of =
-        |authority| split(authority).map(|(name, port)| (name.to_ascii_lowercase(), port.unwrap_or(usual)));
+    let of = |authority| {
+        split_authority(authority).map(|(name, port)| (name.to_ascii_lowercase(), port.unwrap_or(usual)))
+    };
     of(authority).is_some() && of(authority) == of(host)
 }
 
 /// Name and port; `None` where it is neither.
-fn split(authority: &str) -> Option<(&str, Option<u16>)> {
+pub(crate) fn split_authority(authority: &str) -> Option<(&str, Option<u16>)> {
     // The colons of an IPv6 address are inside of its brackets.
     let after_address = authority.rfind(']').map_or(0, |at| at + 1);
     match authority[after_address..].rfind(':') {

@@ -21,7 +21,7 @@ use axum::routing::{get, post};
 use tonic::service::Routes;
 
 pub(crate) use call::JsonCalls;
-pub(crate) use door::Names;
+pub(crate) use door::{Names, is_own_origin, split_authority};
 pub use rights::{ConsoleAccess, ConsoleSettings};
 pub(crate) use rights::{ConsoleRights, Judged};
 pub(crate) use session::{About, Login};

@@ -70,9 +70,7 @@ impl ClientConfig {
     /// Reads a properties file. What says nothing about the connection's security is passed over: the file may be one
     /// for Kafka's tools.
     pub(super) fn read(file: &Path) -> anyhow::Result<Self> {
-        let text = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-        let properties = java_properties::read(&*text);
-        let properties = properties.with_context(|| format!("{} is no properties file", file.display()))?;
+        let properties = crate::config::read_client_properties(file)?;
         Self::of(&properties).with_context(|| format!("{} does not fit", file.display()))
     }
 

@@ -1,6 +1,6 @@
 //! The way into a secured cluster, for librdkafka: from the properties of Kafka's own tools.
 
-use std::{collections::HashMap, fs, path::Path};
+use std::{collections::HashMap, path::Path};
 
 use anyhow::{Context, bail};
 use rdkafka::ClientConfig;
@@ -22,9 +22,7 @@ const RENAMED: [(&str, &str); 7] = [
 /// Tells `config` what the file says of the connection's security. The rest is passed over: the file may be one for
 /// Kafka's tools.
 pub(super) fn secure(config: &mut ClientConfig, file: &Path) -> anyhow::Result<()> {
-    let text = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    let properties = java_properties::read(&*text);
-    let properties = properties.with_context(|| format!("{} is no properties file", file.display()))?;
+    let properties = crate::config::read_client_properties(file)?;
     let translated = translate(&properties).with_context(|| format!("{} does not fit", file.display()))?;
     for (key, value) in translated {
         config.set(key, value);

@@ -7,6 +7,7 @@ mod health;
 mod names;
 mod peers;
 mod resources;
+mod security;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -23,6 +24,7 @@ pub(super) fn judge(seen: &Observation) -> Report {
             resources::judge(cluster, &mut report);
             clocks::judge(cluster, &mut report);
             versions::judge(cluster, &mut report);
+            security::check(cluster, &mut report);
             // After those: it leaves out what the others have said more exactly.
             health::judge(cluster, &mut report);
             balance::check(cluster, &mut report);

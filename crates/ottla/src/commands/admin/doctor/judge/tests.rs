@@ -107,6 +107,14 @@ fn advertised(cluster: &mut Cluster, id: i32) -> &mut Contact {
         .unwrap()
 }
 
+#[test]
+fn an_open_internal_port_beside_an_authorizer_is_reported() {
+    let found = problems(|cluster| diagnosis(cluster, 2).internal_port_bypasses_acls = true);
+    let expected =
+        "The internal listener of broker 2 requires no certificate. Whoever reaches it can bypass the ACLs.";
+    assert_eq!(found, [expected]);
+}
+
 /// Changes what the brokers `from` have seen of the node `to`.
 fn seen(cluster: &mut Cluster, from: &[i32], to: i32, change: impl Fn(&mut PeerDiagnosis)) {
     for id in from {
