@@ -1,6 +1,8 @@
 //! The image with which a recovered quorum begins.
 //!
-//! Lost entries may have used any later epoch or producer id, so all of them continue far ahead.
+//! Lost entries may have used any later epoch or producer id, so all of them continue far ahead. A part of the jump comes from
+//! the recovery's random start offset. Otherwise two recoveries of the same image would use the same leader epochs for different
+//! records, and replicas could not find where their logs diverge.
 
 use protocol::LeaderEpoch;
 use protocol::grpc::v1::MetadataRecord;
@@ -10,8 +12,12 @@ use crate::{ClusterImage, Recovery, SnapshotError, SnapshotReader, snapshot_entr
 
 /// More changes than a partition can have had in the lost entries.
 const EPOCHS_AHEAD: i32 = 1 << 16;
+/// The bound of the random part. Leader epochs have room for 127 recoveries even if each draws the most.
+const RANDOM_EPOCHS: i64 = 1 << 24;
 /// More producer ids than the lost entries can have allocated.
 const PRODUCER_IDS_AHEAD: i64 = 10_000_000;
+/// The random part for producer ids is so many times larger.
+const PRODUCER_ID_STEP: i64 = 100_000;
 
 /// Why an image cannot be continued.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -34,24 +40,24 @@ pub fn recovered_image(
     header.last_offset = recovery.start.get();
     header.last_epoch = epoch.get();
     let mut reader = SnapshotReader::new(&header)?;
+    let random = recovery.start.get().rem_euclid(RANDOM_EPOCHS);
     for mut entry in entries {
         for record in &mut entry.records {
-            raise_epochs(record)?;
+            raise_epochs(record, EPOCHS_AHEAD + random as i32)?;
         }
         reader.entry(&entry)?;
     }
     let mut image = reader.finish();
-    image.next_producer_id.0 = image.next_producer_id.get().saturating_add(PRODUCER_IDS_AHEAD);
+    let producer_ids = PRODUCER_IDS_AHEAD + random * PRODUCER_ID_STEP;
+    image.next_producer_id.0 = image.next_producer_id.get().saturating_add(producer_ids);
     image.recoveries.push(recovery);
     Ok(image)
 }
 
-fn raise_epochs(record: &mut MetadataRecord) -> Result<(), RecoveredImageError> {
+fn raise_epochs(record: &mut MetadataRecord, by: i32) -> Result<(), RecoveredImageError> {
     if let Some(Record::Partition(partition)) = &mut record.record {
         for epoch in [&mut partition.leader_epoch, &mut partition.partition_epoch] {
-            *epoch = epoch
-                .checked_add(EPOCHS_AHEAD)
-                .ok_or(RecoveredImageError::Exhausted)?;
+            *epoch = epoch.checked_add(by).ok_or(RecoveredImageError::Exhausted)?;
         }
     }
     Ok(())
@@ -108,5 +114,14 @@ mod tests {
         let again = recovered_image(&next, recovery, next.epoch).expect("there is room");
         assert_eq!(again.next_producer_id.get(), 2 * PRODUCER_IDS_AHEAD);
         assert_eq!(again.recoveries.len(), 2);
+
+        let competing = Recovery {
+            start: Offset(recovery.start.get() + 5_000),
+            ..recovery
+        };
+        let other = recovered_image(&base, competing, next.epoch).expect("there is room");
+        let other_epoch = other.partition(tp).expect("it is there").leader_epoch;
+        assert_eq!(other_epoch, LeaderEpoch(4 + EPOCHS_AHEAD + 5_000));
+        assert!(other.next_producer_id > next.next_producer_id);
     }
 }
