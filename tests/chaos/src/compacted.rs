@@ -20,11 +20,8 @@ pub(crate) const BROKER_SETTING: (&str, &str) = ("log.cleaner.backoff.ms", "200"
 const KEYS_EACH: Key = 600;
 /// Between two sends of a producer: the machine has the other topic's work to do too.
 const PACE: Duration = Duration::from_millis(10);
-/// How long tombstones are kept: so short that many go during a run of a minute, longer than a replica is
-/// away unless the machine is very busy.
+/// How long tombstones are kept: so short that many go during a run of a minute.
 const TOMBSTONES_STAY: Duration = Duration::from_secs(25);
-/// How far the time that a replica was seen away may be from the time that it was.
-const AWAY_UNSEEN: Duration = Duration::from_secs(5);
 
 /// Makes the topic. A cleaner finds work every other second: segments end by their age, since no topic may have
 /// smaller ones than 1 MiB.
@@ -66,12 +63,6 @@ pub(crate) fn producers() -> Vec<(Habits, Keys)> {
 
 /// Keys from here on are nobody's.
 pub(crate) const FIRST_FREE_KEY: Key = 1_000_000;
-
-/// Whether a replica that was away for so long, at the longest, may never have heard of tombstones that went
-/// meanwhile. As in Kafka, it keeps what they deleted.
-pub(crate) fn may_miss_tombstones(away: Duration) -> bool {
-    away + AWAY_UNSEEN >= TOMBSTONES_STAY
-}
 
 /// Records what each broker's files hold below the high watermarks `ends`; gives what cannot be read.
 pub(crate) fn record_replicas(

@@ -36,7 +36,7 @@ use std::{
 };
 
 use anyhow::Context;
-use chaos_checker::{Report, Rules, TransactionCounts, Verdict, check, read_history};
+use chaos_checker::{Report, Rules, TransactionCounts, check, read_history};
 use clap::{Parser, Subcommand};
 
 use crate::{
@@ -188,12 +188,7 @@ fn chaos(ottla: &Path, dir: &Path, game: Game) -> anyhow::Result<bool> {
     // The file is complete also where the run was not.
     let history = recorder.finish()?;
     let mut happened = happened?;
-    let mut rules = Rules::IDEMPOTENT;
-    let away = happened.watched.longest_away.max(happened.done.oldest_disk);
-    if compacted::may_miss_tombstones(away) {
-        rules.resurrections = Verdict::Counted;
-    }
-    let report = check(&history, rules);
+    let report = check(&history, Rules::IDEMPOTENT);
     if report.counts.refused == 0 {
         let text = "no record from the future was refused: aborted reads were not looked for";
         happened.failures.push(text.to_owned());
