@@ -180,6 +180,13 @@ impl LeaderState {
                 end_offset: facts.log.start,
             });
         }
+        if !keeps_log && cannot_be_compared(position, facts.log.start, epochs) {
+            // The follower empties its log, and then restarts at this one's start.
+            return Ok(FetchVerdict::Diverged {
+                epoch: None,
+                end_offset: facts.log.start,
+            });
+        }
         if position.log_end > facts.log.end {
             return Err(out_of_range);
         }
@@ -420,6 +427,21 @@ impl LeaderState {
     pub fn is_under_min_isr(&self) -> bool {
         self.isr.committed().len() < self.effective_min_isr()
     }
+}
+
+/// Whether all of a follower's records are below the leader's log start, in an epoch that the leader has forgotten.
+///
+/// The lookup then says that the epoch ends at the log start, wherever it really ended. The follower may have records of
+/// it that were never committed, and would serve them if it were elected before it has followed the log start.
+fn cannot_be_compared(position: Position, log_start: Offset, epochs: &dyn EpochLookup) -> bool {
+    let Some(last_epoch) = position.last_epoch.filter(|_| position.log_end == log_start) else {
+        return false;
+    };
+    let end_of = |epoch| epochs.end_offset_for_epoch(epoch).map(|(_, end)| end);
+    let continues = end_of(last_epoch).is_some_and(|end| end > log_start);
+    // An emptied log still knows the epoch of its last record, which is where the epoch before it ends.
+    let is_remembered = end_of(LeaderEpoch(last_epoch.get() - 1)).is_some_and(|end| end < log_start);
+    !continues && !is_remembered
 }
 
 /// Whether a follower's records may need markers or tombstones that the leader has removed.

@@ -2,7 +2,7 @@
 
 use protocol::Offset;
 
-use super::{ME, RESET, Replica, THREE, TWO, record};
+use super::{Epochs, ME, RESET, Replica, THREE, TWO, record};
 use crate::{Effects, FetchVerdict};
 
 #[test]
@@ -53,4 +53,26 @@ fn only_the_leader_moves_the_log_start_by_retention() {
     assert_eq!(replica.state.retention_limit(replica.log), Offset(10));
     replica.apply(&record(Some(TWO), 6, 8, &[1, 2]));
     assert_eq!(replica.state.retention_limit(replica.log), Offset(0));
+}
+
+#[test]
+fn a_follower_whose_records_the_leader_can_no_longer_compare_is_reset() {
+    let fetch = |epochs: Vec<(i32, i64)>| {
+        let mut replica = Replica::leading(10, &[1, 2]);
+        replica.log.start = Offset(10);
+        replica.state.on_log_start(Offset(10));
+        replica.epochs = Epochs(epochs);
+        replica.fetch_holding(THREE, 0, 10)
+    };
+    // A leader that has forgotten epochs 3 and 4 says that both end at its log start.
+    let (verdict, effects) = fetch(vec![(3, 10), (4, 10), (5, 10)]);
+    let reset = FetchVerdict::Diverged {
+        epoch: None,
+        end_offset: Offset(10),
+    };
+    assert_eq!((verdict, effects.propose_isr), (reset, None));
+    // One that retention has emptied still knows that offset 9 is of epoch 4.
+    let (verdict, effects) = fetch(vec![(3, 9), (4, 10), (5, 10)]);
+    assert_eq!(verdict, FetchVerdict::Continue { next: Offset(10) });
+    assert!(effects.propose_isr.is_some());
 }
