@@ -403,7 +403,7 @@ fn an_operators_failed_destination_is_reported_and_replaced_only_for_healing() {
     assert_eq!(world.tick(1_000), []);
     assert_eq!(world.stuck(), [(3, Obstacle::DestinationFull(b(4)))]);
     assert_eq!(world.lose(4), []);
-    assert_eq!(world.stuck(), [(3, Obstacle::BrokerDown(b(4)))]);
+    assert_eq!(world.stuck(), [(3, Obstacle::DestinationGone(b(4)))]);
     assert_eq!(world.lose(2), [Reason::Recovery]);
     world.cluster.restart(2);
     world.cluster.set_isr(tp, &[1, 2, 3]);
@@ -412,6 +412,17 @@ fn an_operators_failed_destination_is_reported_and_replaced_only_for_healing() {
         !world.target(tp).contains(&3),
         "the replica that the operator removed stays removed"
     );
+}
+
+#[test]
+fn a_replica_being_removed_stays_if_nothing_else_can_replace_a_lost_one() {
+    let mut world = World::new(&[1, 2, 3], NO_RACK);
+    let tp = world.cluster.create("t", &[1, 2, 3], &[]);
+    world.cluster.set_isr(tp, &[1, 3]);
+    world.reassign(tp, &[1, 2]);
+    assert_eq!(world.lose(2), [Reason::Recovery]);
+    let partition = world.cluster.partition(tp);
+    assert_eq!((partition.replicas, partition.isr.len()), (vec![b(1), b(3)], 2));
 }
 
 #[test]

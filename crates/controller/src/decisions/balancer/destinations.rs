@@ -130,6 +130,9 @@ fn obstacle(round: &Round<'_>, vacancy: &Vacancy<'_>, brokers: &[&BrokerRegistra
         Obstacle::BrokerDown(broker.id)
     } else if partition.adding.contains(&vacancy.replaced) && !round.leaving.contains(&vacancy.replaced) {
         Obstacle::BrokerDown(vacancy.replaced)
+    } else if partition.adding.contains(&vacancy.replaced) && operators::is_reassigning(round.view.image, tp)
+    {
+        Obstacle::DestinationGone(vacancy.replaced)
     } else {
         Obstacle::NoBroker
     }

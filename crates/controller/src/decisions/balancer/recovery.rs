@@ -75,7 +75,8 @@ fn repair(
                 target: &target,
                 replaced,
             };
-            match destinations::choose(round, &vacancy) {
+            let chosen = destinations::choose(round, &vacancy);
+            match chosen.or_else(|none| last_resort(round, &vacancy, none).ok_or(none)) {
                 Ok(destination) => Some(destination),
                 Err(none) => {
                     if let NoDestination::Blocked(why) = none {
@@ -94,6 +95,24 @@ fn repair(
         let reason = reason(round, &original, &target, in_progress);
         round.reassign(tp, &target, reason);
     }
+}
+
+/// A replica that an operator is removing takes the place of a lost one if no other broker can, and the reassignment
+/// has nothing left to copy. It would never complete otherwise.
+fn last_resort(round: &Round<'_>, vacancy: &Vacancy<'_>, none: NoDestination) -> Option<BrokerId> {
+    let partition = vacancy.partition;
+    let is_temporary = matches!(
+        none,
+        NoDestination::Busy | NoDestination::Blocked(Obstacle::RackUnavailable(_))
+    );
+    let is_copying = |id: &BrokerId| !partition.isr.contains(id) && round.view.is_eligible(*id);
+    if is_temporary || partition.adding.contains(&vacancy.replaced) || partition.adding.iter().any(is_copying)
+    {
+        return None;
+    }
+    let mut removing = partition.removing.iter().copied();
+    removing
+        .find(|id| partition.isr.contains(id) && !round.leaving.contains(id) && !vacancy.target.contains(id))
 }
 
 /// Whether a broker among the partition's target replicas has to make way for another.
@@ -139,7 +158,7 @@ fn reason(
     target: &[BrokerId],
     in_progress: Option<Reason>,
 ) -> Reason {
-    if target.iter().all(|id| original.contains(id)) {
+    if target.len() == original.len() && target.iter().all(|id| original.contains(id)) {
         return Reason::Withdrawn;
     }
     let mut removed = original.iter().filter(|id| !target.contains(id));

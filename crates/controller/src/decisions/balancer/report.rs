@@ -127,6 +127,9 @@ pub enum Obstacle {
     /// The copy on this broker cannot complete.
     #[error("broker {0} does not have enough free disk space for its replica")]
     DestinationFull(BrokerId),
+    /// An operator's reassignment names this broker, and the balancer does not replace it.
+    #[error("its destination, broker {0}, is down, drained or unregistered")]
+    DestinationGone(BrokerId),
     /// The copy on this broker is on a failed disk.
     #[error("the replica's log directory on broker {0} is offline")]
     DirectoryOffline(BrokerId),
@@ -168,6 +171,9 @@ impl Obstacle {
             Self::DestinationFull(id) => {
                 format!("Free space on broker {id}, or choose another broker with `ottla partitions reassign`.")
             }
+            Self::DestinationGone(id) => format!(
+                "Bring broker {id} back, choose another with `ottla partitions reassign`, or run `ottla partitions cancel`."
+            ),
             Self::DirectoryOffline(id) => {
                 format!("Replace the disk of broker {id}, or choose another broker with `ottla partitions reassign`.")
             }

@@ -6,7 +6,7 @@ use metadata::PartitionRegistration;
 use protocol::{BrokerId, TopicPartition};
 
 use super::report::StuckList;
-use super::{Obstacle, Stuck};
+use super::{Obstacle, Stuck, operators};
 use crate::decisions::{View, free_space::copies_without_space};
 
 /// The reassignments that wait for something other than their copies.
@@ -47,7 +47,11 @@ fn stall(
         lagging.retain(|id| partition.adding.contains(id));
     }
     lagging.into_iter().find_map(|id| {
-        let why = if !view.is_eligible(id) {
+        let is_named_destination =
+            partition.adding.contains(&id) && operators::is_reassigning(view.image, tp);
+        let why = if !view.is_eligible(id) && is_named_destination {
+            Obstacle::DestinationGone(id)
+        } else if !view.is_eligible(id) {
             Obstacle::BrokerDown(id)
         } else if view.image.is_replica_offline(partition, id) {
             Obstacle::DirectoryOffline(id)
