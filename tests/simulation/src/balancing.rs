@@ -1,9 +1,10 @@
 //! The controller's balancer at work while everything else goes on: a broker joins, brokers are drained, one is lost for good.
 
-use controller::decisions::{self, Outcome, View};
+use controller::decisions::{self, Obstacle, Outcome, View};
 use metadata::{ConfigResource, records};
 use protocol::BrokerId;
 use protocol::features::REASSIGNMENT;
+use protocol::grpc::v1::{AlterPartitionReassignmentsRequest, AlterReassignment, PartitionRef};
 
 use crate::controller::Waiting;
 use crate::message::Node;
@@ -28,6 +29,10 @@ impl World {
             if !self.paused.contains_key(&active.node) {
                 active.decide(&mut self.context, prepare, |()| Waiting::Nobody);
                 active.balance(&mut self.context);
+                if let Some(lost) = self.lost.filter(|_| self.healing) {
+                    let decision = |view: View<'_>| cancel_reassignments_to(view, BrokerId(lost));
+                    active.decide(&mut self.context, decision, |()| Waiting::Nobody);
+                }
             }
         }
     }
@@ -69,6 +74,29 @@ impl World {
         } else {
             self.after(ROUND, Event::Lose);
         }
+    }
+}
+
+/// The balancer leaves an operator's reassignment to a lost broker alone and reports it. The operator cancels it.
+fn cancel_reassignments_to(view: View<'_>, lost: BrokerId) -> Outcome<()> {
+    let stalled = decisions::stalled_reassignments(view).into_iter();
+    let cancellations = stalled
+        .filter(|stuck| stuck.why == Obstacle::DestinationGone(lost))
+        .map(|stuck| AlterReassignment {
+            partition: Some(PartitionRef {
+                topic_id: stuck.partition.topic_id.to_vec().into(),
+                partition: stuck.partition.partition.get(),
+                ..PartitionRef::default()
+            }),
+            ..AlterReassignment::default()
+        });
+    let request = AlterPartitionReassignmentsRequest {
+        partitions: cancellations.collect(),
+        allow_replication_factor_change: true,
+    };
+    Outcome {
+        records: decisions::alter_reassignments(view, &request, 0).records,
+        reply: (),
     }
 }
 

@@ -42,6 +42,8 @@ pub(crate) struct Broker {
     pub(crate) pretends: bool,
     /// [`Mutation::AppendsWhileAsking`].
     pub(crate) careless: bool,
+    /// [`Mutation::IgnoresFollowerLogStart`].
+    pub(crate) hides_log_start: bool,
     /// The disk was wiped, and no controller has said that it knows.
     pub(crate) wiped: bool,
     /// A wiped disk has not got everything back yet: until then no other one is lost.
@@ -99,6 +101,8 @@ pub(crate) struct Process {
     resignations: u64,
     /// The broker has given up its leaderships and not registered since.
     pub(crate) has_resigned: bool,
+    /// The quorum lacks metadata that this broker has stored.
+    pub(crate) rejects_quorum: bool,
     highest: LeaderEpoch,
     session: Option<Session>,
     last_beat: u64,
@@ -127,15 +131,16 @@ impl Broker {
         self.process = Some(Process {
             run,
             incarnation: IncarnationId(uuid::Uuid::from_u128(u128::from(run))),
-            seen: ClusterImage::default(),
+            seen: self.disk.metadata.clone(),
             image: ClusterImage::default(),
             applying: None,
             applied: None,
-            compared: None,
+            compared: self.disk.metadata.offset,
             my_epoch: None,
             applied_as: None,
             resignations: 0,
             has_resigned: false,
+            rejects_quorum: false,
             highest: LeaderEpoch(0),
             session: None,
             last_beat: 0,
@@ -185,6 +190,9 @@ impl Broker {
         }
         if let Some(change) = effects.propose_isr {
             process.propose(self.id, tp, change, context);
+        }
+        if let Some(start) = effects.advance_log_start {
+            self.advance_log_start(tp, start);
         }
     }
 
@@ -328,7 +336,12 @@ impl Broker {
             }
             Message::Entries(entries) => {
                 process.follow_log(entries);
+                self.disk.metadata = process.seen.clone();
                 process.begin_applying(self.id, context);
+            }
+            Message::Snapshot(snapshot) => {
+                process.seen = ClusterImage::clone(&snapshot.0);
+                self.disk.metadata = process.seen.clone();
             }
             Message::State { fenced } => {
                 if !fenced {
@@ -339,6 +352,7 @@ impl Broker {
                 if *ended == Ended::Fenced {
                     process.resign(self.id, context);
                 }
+                process.rejects_quorum |= *ended == Ended::ForeignMetadata;
                 process.session = None;
             }
             _ => process.session = None,
@@ -378,8 +392,8 @@ impl Broker {
         process.replicas.retain(|tp, _| wanted.contains(tp));
         process.asking.retain(|tp, _| wanted.contains(tp));
         process.unopened.retain(|tp| wanted.contains(tp));
-        self.disk.logs.retain(|tp, _| wanted.contains(tp));
         self.disk.futures.retain(|tp, _| wanted.contains(tp));
+        self.sort_copies(&image, context);
         for tp in wanted {
             let (Some(record), Some(topic)) = (image.partition(tp), image.topics.get(&tp.topic_id)) else {
                 continue;
@@ -396,6 +410,7 @@ impl Broker {
                 continue;
             };
             process.unopened.remove(&tp);
+            (log.was_assigned, log.is_orphan) = (true, false);
             let view = log.view(false);
             if !self.may_take_role(tp, record) {
                 continue;
@@ -552,7 +567,7 @@ impl Process {
     }
 
     fn open_session(&mut self, me: Node, disk: &Disk, context: &mut Context) {
-        let Some(controller) = context.random.pick(&crate::controller::VOTERS) else {
+        let Some(controller) = context.random.pick(&context.voters) else {
             return;
         };
         let conn = Conn(context.fresh());
@@ -578,6 +593,7 @@ impl Process {
                 .collect(),
             unusable_log_dirs: failed.len() as u32,
             metadata_offset: self.seen.offset.map_or(-1, Offset::get),
+            metadata_epoch: self.seen.epoch.get(),
             highest_controller_epoch: self.highest.get(),
             ..Register::default()
         };

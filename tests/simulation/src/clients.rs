@@ -42,7 +42,8 @@ impl World {
     /// A client writes at a broker that may believe to lead.
     pub(crate) fn write(&mut self) {
         self.create_missing();
-        if let Some((_, tp)) = self.someone() {
+        let is_quiet = self.context.now < self.quiet_until;
+        if let Some((_, tp)) = self.someone().filter(|_| !is_quiet) {
             for node in 1..=self.context.plan.brokers {
                 if !self.paused.contains_key(&node) {
                     let value = self.context.fresh() as i64;
@@ -175,15 +176,24 @@ fn set_min_isr(topic: &str, value: &str) -> AlterConfigsRequest {
 fn create(active: &mut Active, number: u64, context: &mut Context) {
     let id = TopicId(uuid::Uuid::from_u128(u128::from(context.fresh()) + (1 << 64)));
     let brokers = 3.min(context.plan.brokers);
+    let wanted = (1..=brokers).map(|n| (n as u64 + number) as i32 % context.plan.founders() + 1);
+    let mut replicas: Vec<i32> = wanted.collect();
+    // An unregistered broker cannot be named.
+    let registered: Vec<i32> = active.committed.brokers.keys().map(|id| id.get()).collect();
+    for at in 0..replicas.len() {
+        if !registered.contains(&replicas[at])
+            && let Some(&other) = registered.iter().find(|id| !replicas.contains(id))
+        {
+            replicas[at] = other;
+        }
+    }
     let topic = NewTopic {
         name: format!("topic{number}"),
         partitions: -1,
         replication_factor: -1,
         assignments: vec![protocol::grpc::v1::ReplicaAssignment {
             partition: 0,
-            brokers: (1..=brokers)
-                .map(|n| (n as u64 + number) as i32 % context.plan.founders() + 1)
-                .collect(),
+            brokers: replicas,
         }],
         configs: Vec::new(),
     };

@@ -1,7 +1,7 @@
 //! What an event is handled with: the time, chance, the checker, and where wishes to the world go.
 
 use crate::checker::Checker;
-use crate::message::{Conn, Message, Node, Out};
+use crate::message::{CONTROLLERS, Conn, Message, Node, Out};
 use crate::random::Random;
 use crate::settings::{Mutation, Plan};
 
@@ -14,6 +14,10 @@ pub(crate) struct Context {
     pub(crate) mutation: Option<Mutation>,
     /// Wishes of the event that is being handled, with who has them.
     pub(crate) out: Vec<(Node, Out)>,
+    /// The controllers that vote.
+    pub(crate) voters: Vec<Node>,
+    /// The broker whose metadata stands still.
+    pub(crate) lagging: Option<Node>,
     numbers: u64,
 }
 
@@ -26,6 +30,8 @@ impl Context {
             plan,
             mutation,
             out: Vec::new(),
+            voters: CONTROLLERS[..3].to_vec(),
+            lagging: None,
             numbers: 0,
         }
     }

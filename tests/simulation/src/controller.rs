@@ -10,7 +10,7 @@ use controller::decisions::{
     self, Balancer, DiskUsage, Now, Outcome, ProbeResult, ReplicaLimits, SessionAction, SessionId,
     SessionTracker, View,
 };
-use metadata::{BrokerRegistration, ClusterImage, configs::NodeDefaults, records};
+use metadata::{BrokerRegistration, ClusterImage, MetadataPosition, configs::NodeDefaults, records};
 use protocol::grpc::v1::{
     AlterPartitionsRequest, AlteredPartition, AssignDirectoriesRequest, MetadataEntry, MetadataRecord,
     Register,
@@ -22,12 +22,9 @@ use protocol::{
 
 use crate::broker::SESSION_TIMEOUT;
 use crate::context::Context;
-use crate::message::{Conn, Ended, Entry, Message, Node, Out};
+use crate::message::{Conn, Ended, Entry, Message, Node, Out, Snapshot};
 use crate::random::Random;
 use crate::settings::Mutation;
-
-/// The quorum.
-pub(crate) const VOTERS: [Node; 3] = [101, 102, 103];
 
 /// Who waits for an entry.
 pub(crate) enum Waiting {
@@ -111,6 +108,8 @@ pub(crate) struct Active {
     sequence: u64,
     refusals: Refusals,
     defaults: NodeDefaults,
+    /// Where a recovered log starts. Entries up to there cannot be streamed.
+    pub(crate) snapshot: Option<ClusterImage>,
 }
 
 impl Active {
@@ -138,6 +137,7 @@ impl Active {
             sequence: 0,
             refusals: Refusals::new(chance),
             defaults: NodeDefaults::default(),
+            snapshot: None,
         }
     }
 
@@ -302,6 +302,19 @@ impl Active {
         self.balancer = balancer;
     }
 
+    /// `ottla brokers unregister`, which takes only fenced brokers.
+    pub(crate) fn unregister(&mut self, broker: BrokerId, context: &mut Context) {
+        let known = self.speculative.brokers.get(&broker);
+        if known.is_some_and(|known| known.fenced)
+            && let Ok(outcome) = decisions::unregister(self.view(), broker)
+        {
+            context.checker.counts.unregistrations += 1;
+            self.take(outcome.records, Waiting::Nobody, context);
+            self.tracker.forget(broker);
+            self.end(broker, Ended::Fenced, context);
+        }
+    }
+
     pub(crate) fn probed(
         &mut self,
         broker: Node,
@@ -366,6 +379,19 @@ impl Active {
     fn register(&mut self, broker: BrokerId, conn: Conn, request: Box<Register>, context: &mut Context) {
         let refused = request.highest_controller_epoch > self.term.get()
             || request.metadata_offset > self.committed.offset.map_or(-1, Offset::get);
+        let stored = MetadataPosition {
+            lineage: None,
+            epoch: LeaderEpoch(request.metadata_epoch),
+            offset: Offset(request.metadata_offset),
+        };
+        if !refused && request.metadata_offset >= 0 && !stored.is_in_log_of(&self.committed) {
+            return context.send(
+                self.node,
+                conn,
+                broker.get(),
+                Message::Ended(Ended::ForeignMetadata),
+            );
+        }
         let incarnation = incarnation_of(&request);
         let rival = self
             .tracker
@@ -500,6 +526,16 @@ impl Active {
     /// Only committed entries are streamed.
     pub(crate) fn stream(&mut self, log: &[Entry], context: &mut Context) {
         for (broker, link) in &mut self.links {
+            if context.lagging == Some(broker.get()) {
+                continue;
+            }
+            if let Some(snapshot) = &self.snapshot
+                && let Some(offset) = snapshot.offset.filter(|offset| link.next <= offset.0 as usize)
+            {
+                link.next = offset.0 as usize + 1;
+                let snapshot = Snapshot(Box::new(snapshot.clone()));
+                context.send(self.node, link.conn, broker.get(), Message::Snapshot(snapshot));
+            }
             if link.next < log.len() {
                 let entries = log[link.next..].to_vec();
                 link.next = log.len();

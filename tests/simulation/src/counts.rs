@@ -44,6 +44,26 @@ pub struct Counts {
     pub duplicates: u64,
     /// Reads compared with the committed history.
     pub reads: u64,
+    /// Times that retention moved a leader's log start.
+    pub deletions: u64,
+    /// Of those, the times that it left no record.
+    pub emptied_logs: u64,
+    /// Times that a broker's metadata stood still.
+    pub metadata_lags: u64,
+    /// Brokers that were unregistered.
+    pub unregistrations: u64,
+    /// Changes of the set of voting controllers.
+    pub voter_changes: u64,
+    /// Quorums that were recovered.
+    pub quorum_recoveries: u64,
+    /// Brokers that rejected a recovered quorum until the operator overrode that.
+    pub rejected_quorums: u64,
+    /// Partitions that got a leader from outside their ISR and ELR.
+    pub partition_recoveries: u64,
+    /// Copies that a broker set aside and kept.
+    pub strays: u64,
+    /// Copies that a broker removed.
+    pub removed_copies: u64,
 }
 
 impl AddAssign for Counts {
@@ -67,6 +87,16 @@ impl AddAssign for Counts {
         self.acknowledgements_by_leader += other.acknowledgements_by_leader;
         self.duplicates += other.duplicates;
         self.reads += other.reads;
+        self.deletions += other.deletions;
+        self.emptied_logs += other.emptied_logs;
+        self.metadata_lags += other.metadata_lags;
+        self.unregistrations += other.unregistrations;
+        self.voter_changes += other.voter_changes;
+        self.quorum_recoveries += other.quorum_recoveries;
+        self.rejected_quorums += other.rejected_quorums;
+        self.partition_recoveries += other.partition_recoveries;
+        self.strays += other.strays;
+        self.removed_copies += other.removed_copies;
     }
 }
 
@@ -92,6 +122,16 @@ impl fmt::Display for Counts {
             acknowledgements_by_leader,
             duplicates,
             reads,
+            deletions,
+            emptied_logs,
+            metadata_lags,
+            unregistrations,
+            voter_changes,
+            quorum_recoveries,
+            rejected_quorums,
+            partition_recoveries,
+            strays,
+            removed_copies,
         } = self;
         write!(
             out,
@@ -100,7 +140,10 @@ impl fmt::Display for Counts {
              settings, {reassignments} reassignments, {balancer_moves} moves by the balancer, {lost_brokers} brokers lost for good, \
              {resignations} resignations, {crossed_reads} reads crossed by a cut, {elections} leaderships, \
              {truncations} truncations, {acknowledgements} records acknowledged, {acknowledgements_by_leader} by their \
-             leaders alone, {duplicates} duplicates recognised, {reads} reads"
+             leaders alone, {duplicates} duplicates recognised, {reads} reads, {deletions} deletions by retention \
+             ({emptied_logs} emptied the log), {metadata_lags} metadata lags, {unregistrations} brokers unregistered, \
+             {voter_changes} voter changes, {quorum_recoveries} quorum recoveries ({rejected_quorums} rejections \
+             overridden), {partition_recoveries} partition recoveries, {strays} strays, {removed_copies} copies removed"
         )
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use metadata::ClusterImage;
 use protocol::batch::{BatchBuilder, BatchHeader, Batches};
 use protocol::{DirectoryId, LeaderEpoch, Offset, TopicPartition};
 use replication::{EpochLookup, LogView, Position};
@@ -21,6 +22,13 @@ pub(crate) struct Record {
 }
 
 impl Record {
+    /// Fills the offsets below the start of a log that never had their records.
+    const ABSENT: Self = Self {
+        epoch: LeaderEpoch(-1),
+        value: -1,
+        sequence: None,
+    };
+
     fn batch(&self, at: Offset) -> Bytes {
         let (producer_id, base_sequence) = self.sequence.unwrap_or((-1, -1));
         let batch = BatchBuilder {
@@ -53,10 +61,12 @@ impl Record {
     }
 }
 
-/// One replica's log. Offsets are indexes: nothing is ever deleted from the front.
+/// One replica's log. Offsets are indexes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
+    /// Those below `start` count as deleted, and only keep the others at their offsets.
     pub(crate) records: Vec<Record>,
+    pub(crate) start: usize,
     pub(crate) durable: usize,
     /// Voids flushes that began before a truncation.
     pub(crate) generation: u64,
@@ -68,6 +78,10 @@ pub(crate) struct Log {
     pub(crate) verified: usize,
     /// Which directory it lies in.
     pub(crate) home: usize,
+    /// See `LocalCopy::was_assigned`.
+    pub(crate) was_assigned: bool,
+    /// A quorum recovery has lost the entry that assigned this copy: the checker's own.
+    pub(crate) is_orphan: bool,
 }
 
 /// A log directory, as a broker with one or two of them has it.
@@ -85,6 +99,10 @@ pub(crate) struct Disk {
     pub(crate) logs: BTreeMap<TopicPartition, Log>,
     /// Copies that are to take the place of the log, in the other directory.
     pub(crate) futures: BTreeMap<TopicPartition, Log>,
+    /// Copies that the metadata does not assign to the broker, and that it keeps.
+    pub(crate) strays: BTreeMap<TopicPartition, Log>,
+    /// The newest metadata that the broker has received.
+    pub(crate) metadata: ClusterImage,
 }
 
 impl Disk {
@@ -94,7 +112,17 @@ impl Disk {
             directories: ids.map(|id| Directory { id, failed: false }).collect(),
             logs: BTreeMap::new(),
             futures: BTreeMap::new(),
+            strays: BTreeMap::new(),
+            metadata: ClusterImage::default(),
         }
+    }
+
+    /// Logs in use, their copies in other directories, and strays.
+    pub(crate) fn all_logs(&mut self) -> impl Iterator<Item = (&TopicPartition, &mut Log)> {
+        self.logs
+            .iter_mut()
+            .chain(&mut self.futures)
+            .chain(&mut self.strays)
     }
 }
 
@@ -107,7 +135,7 @@ impl Log {
     pub(crate) fn view(&self, pretend: bool) -> LogView {
         let durable = if pretend { self.records.len() } else { self.durable };
         LogView {
-            start: Offset::ZERO,
+            start: Offset(self.start as i64),
             end: self.end(),
             durable: Offset(durable as i64),
         }
@@ -116,11 +144,38 @@ impl Log {
     pub(crate) fn position(&self, pretend: bool) -> Position {
         let view = self.view(pretend);
         Position {
-            last_epoch: self.records.last().map(|record| record.epoch),
+            last_epoch: self.last_epoch().filter(|_| self.start < self.records.len()),
             log_end: view.end,
             durable: view.durable,
             log_start: view.start,
         }
+    }
+
+    /// The epoch of the last record, even if retention has deleted it.
+    pub(crate) fn last_epoch(&self) -> Option<LeaderEpoch> {
+        let last = self.records.last().filter(|&&last| last != Record::ABSENT);
+        last.map(|record| record.epoch)
+    }
+
+    /// The record at an offset, unless it is deleted or not written yet.
+    pub(crate) fn get(&self, at: usize) -> Option<&Record> {
+        self.records.get(at).filter(|_| at >= self.start)
+    }
+
+    /// Deletes the records below `start`, durably.
+    pub(crate) fn advance_start(&mut self, start: Offset) {
+        self.start = self.start.max(start.0 as usize);
+        self.durable = self.durable.max(self.start);
+        self.epochs
+            .follow_log_start(Offset(self.start as i64), self.end());
+    }
+
+    /// Deletes everything, and continues at `start`.
+    pub(crate) fn restart(&mut self, start: Offset) {
+        self.truncate(0);
+        self.start = start.0 as usize;
+        self.records.resize(self.start, Record::ABSENT);
+        self.durable = self.start;
     }
 
     pub(crate) fn push(&mut self, record: Record) {
@@ -161,8 +216,12 @@ impl Log {
         self.void_flushes();
         self.epochs = EpochCache::default();
         for (at, record) in self.records.iter().enumerate() {
-            self.epochs.assign(record.epoch, Offset(at as i64));
+            if *record != Record::ABSENT {
+                self.epochs.assign(record.epoch, Offset(at as i64));
+            }
         }
+        self.epochs
+            .follow_log_start(Offset(self.start as i64), self.end());
         self.replay_producers();
     }
 

@@ -1,8 +1,8 @@
 //! What befalls a cluster, and how it ends.
 
+use metadata::ClusterImage;
 use protocol::BrokerId;
 
-use crate::controller::VOTERS;
 use crate::hangs::Hangs;
 use crate::invariants;
 use crate::message::Node;
@@ -26,7 +26,8 @@ impl World {
             .flat_map(|kind| std::iter::repeat_n(kind, weights[kind] as usize))
             .collect();
         let broker = self.context.random.pick(&brokers).unwrap_or(1);
-        let controller = self.context.random.pick(&VOTERS).unwrap_or(VOTERS[0]);
+        let voters = self.context.voters.clone();
+        let controller = self.context.random.pick(&voters).unwrap_or(voters[0]);
         let span = self.context.random.between(50, 6_000);
         self.context.checker.counts.faults += 1;
         let fails = self.context.plan.directories > 1 && self.context.random.chance(25);
@@ -57,7 +58,7 @@ impl World {
             Some(5) => {
                 let others: Vec<Node> = brokers
                     .iter()
-                    .chain(&VOTERS)
+                    .chain(&voters)
                     .copied()
                     .filter(|n| *n != broker)
                     .collect();
@@ -70,7 +71,7 @@ impl World {
             }
             Some(6) => {
                 // A controller alone, perhaps the active one: it goes on deciding what never commits.
-                for other in VOTERS.into_iter().filter(|other| *other != controller) {
+                for other in voters.into_iter().filter(|other| *other != controller) {
                     self.block(controller, other, span);
                     self.block(other, controller, span);
                 }
@@ -110,7 +111,7 @@ impl World {
         self.after(next, Event::Fault);
     }
 
-    fn crash(&mut self, node: Node, power: bool, back_after: u64) {
+    pub(crate) fn crash(&mut self, node: Node, power: bool, back_after: u64) {
         self.after(back_after, Event::Start(node));
         if self.run_of(node) == 0 {
             return;
@@ -144,6 +145,8 @@ impl World {
         self.with_broker(node, |broker, context| {
             broker.disk.logs.clear();
             broker.disk.futures.clear();
+            broker.disk.strays.clear();
+            broker.disk.metadata = ClusterImage::default();
             broker.wiped = true;
             broker.hurt = true;
             if !context.is(Mutation::KeepsDirectory) {
@@ -184,6 +187,7 @@ impl World {
             if blank {
                 broker.disk.logs.retain(|_, log| log.home != at);
                 broker.disk.futures.retain(|_, copy| copy.home != at);
+                broker.disk.strays.retain(|_, copy| copy.home != at);
                 broker.wiped = true;
                 if !context.is(Mutation::KeepsDirectory) {
                     directory.id = directory_id(2, at, fresh);
@@ -201,7 +205,7 @@ impl World {
 
     pub(crate) fn may_lose_a_disk(&mut self) -> bool {
         self.note_recoveries();
-        !self.brokers.iter().any(|broker| broker.hurt)
+        !self.context.plan.operations.has_disasters() && !self.brokers.iter().any(|broker| broker.hurt)
     }
 
     /// Whose disk was wiped or has failed, and who is in sync everywhere again: by what was decided since its last
@@ -228,6 +232,50 @@ impl World {
         }
     }
 
+    /// Stops a broker, and lets nothing start it for `span` milliseconds.
+    pub(crate) fn keep_down(&mut self, node: Node, span: u64) {
+        self.down_until.insert(node, self.context.now + span);
+        self.crash(node, false, span);
+    }
+
+    /// One broker's metadata stops or continues. Its session, and so its lease, goes on meanwhile.
+    pub(crate) fn toggle_metadata_lag(&mut self) {
+        let was_lagging = self.context.lagging.take().is_some();
+        let term = self.term;
+        if was_lagging && let Some(active) = self.actives.iter_mut().find(|active| active.term == term) {
+            active.stream(&self.log, &mut self.context);
+        }
+        if self.healing {
+            return;
+        }
+        if !was_lagging {
+            self.context.lagging = Some(self.some_broker());
+            self.context.checker.counts.metadata_lags += 1;
+        }
+        let next = self.context.random.between(200, 6_000);
+        self.after(next, Event::MetadataLag);
+    }
+
+    /// An operator unregisters some fenced broker, which may well come back.
+    pub(crate) fn unregister(&mut self) {
+        if self.healing {
+            return;
+        }
+        let next = self.context.random.between(500, 8_000);
+        self.after(next, Event::Unregister);
+        let fenced = self.truth.brokers.values().filter(|broker| broker.fenced);
+        let fenced: Vec<_> = fenced.map(|broker| broker.id).collect();
+        let term = self.term;
+        let active = self.actives.iter_mut().find(|active| active.term == term);
+        if let Some((active, broker)) = active.zip(self.context.random.pick(&fenced)) {
+            active.unregister(broker, &mut self.context);
+        }
+    }
+
+    pub(crate) fn some_broker(&mut self) -> Node {
+        self.context.random.between(1, self.context.plan.brokers as u64) as Node
+    }
+
     pub(crate) fn pause(&mut self, node: Node, span: u64) {
         self.paused.entry(node).or_default();
         self.after(span, Event::Resume(node));
@@ -244,6 +292,7 @@ impl World {
         const PATIENCE: u64 = 120_000;
         self.healing = true;
         self.blocked.clear();
+        self.down_until.clear();
         self.hangs = Hangs::default();
         for broker in &mut self.brokers {
             broker.full_until = 0;
@@ -262,6 +311,10 @@ impl World {
             self.after(0, Event::Write);
             self.run_until(self.context.now + 2_000);
             let whole = invariants::missing(&self.brokers, &self.truth).map(|what| ("EventuallyWhole", what));
+            let whole = whole.or_else(|| {
+                let is_lost = self.quorum.is_lost;
+                is_lost.then(|| ("EventuallyWhole", "the quorum is not recovered".to_owned()))
+            });
             missing = whole.or_else(|| {
                 let waiting = invariants::waiting(&self.brokers, &self.producers)?;
                 Some(("EventuallyWriteIsAcceptedOrRejected", waiting))

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use controller::decisions;
 use protocol::{BrokerId, TopicPartition};
 
-use crate::controller::{VOTERS, Waiting};
+use crate::controller::Waiting;
 use crate::message::Node;
 use crate::world::{Event, World};
 
@@ -100,7 +100,7 @@ impl World {
                 }
             }
             Hang::CutOff(broker) => {
-                for controller in VOTERS {
+                for controller in self.context.voters.clone() {
                     self.block(broker, controller, 4_500);
                     self.block(controller, broker, 4_500);
                 }

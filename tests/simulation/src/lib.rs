@@ -2,9 +2,11 @@
 //! stream state machines, over a network that loses and delays, disks that lose what was not synced,
 //! directories that fail while replicas move between them and between brokers, reads and images that wait for slow disks, settings that
 //! change, and processes that die, stand still and come back. Brokers join, are drained and are lost for good. One seed is one run.
+//! Some seeds add retention, lagging metadata, unregistered brokers, voter changes and both recovery commands.
 //!
 //! Real: `controller::decisions` with its session tracker and its balancer, `metadata::ClusterImage::apply`,
-//! `replication::PartitionState`, `replication::streams::stream_state`. Modelled: Raft (a list with what
+//! `replication::PartitionState`, `replication::streams::stream_state`, `replication::replica_removal`,
+//! `controller::voter_change`, and the pure parts of `controller::quorum_recovery`. Modelled: Raft (a list with what
 //! Raft promises), logs (records in memory with durable ends, epochs and generations), the thin shells.
 //!
 //! # What must hold
@@ -16,6 +18,7 @@
 //! | LogMatching | after every event |
 //! | HighWatermarkMonotone | after every event |
 //! | Idempotence | after every event |
+//! | IsrHoldsWholeLog | after every event |
 //! | LeaderCandidateCompleteness | after every event |
 //! | LeaderCompleteness | after every event |
 //! | LeaderHasLease | after every event |
@@ -23,6 +26,9 @@
 //! | MinIsrRecoveryQuorum | after every event |
 //! | NothingRefusedHasEffect | after every event |
 //! | ReplicationQuorumSuperset | after every event |
+//! | RemovalLosesNothing | when a broker removes a copy |
+//! | ControllerCompleteness | when a controller is elected (`voters`) |
+//! | RecoveryKeepsMetadata | when the quorum is recovered (`quorum_recovery`) |
 //! | OneLeaderPerEpoch | when a replica begins to lead (`checker`) |
 //! | InconsistentOffsets | when a record is acknowledged (`checker`) |
 //! | ConsistentRead | at every read, at leaders and followers, deposed ones too |
@@ -48,15 +54,20 @@ mod invariants;
 mod message;
 mod moving;
 mod network;
+mod partition_recovery;
 mod producers;
 mod producing;
 mod quorum;
+mod quorum_recovery;
 mod random;
 mod reassigning;
+mod retention;
 mod serving;
 mod settings;
+mod strays;
 #[cfg(not(test))]
 pub mod transactions;
+mod voters;
 mod world;
 
 pub use checker::Violation;

@@ -16,7 +16,8 @@ struct Arguments {
     from: u64,
     /// A fault in the adapter, which the invariants must find: acks-unsynced, skips-truncation,
     /// keeps-directory, acks-alone, forgets-sequences, appends-while-asking, reads-another-history, adopts-answers,
-    /// leads-by-old-images, unnumbered; or eager-producers, a habit of clients.
+    /// leads-by-old-images, unnumbered, removes-unassigned-copies, ignores-follower-log-start; or
+    /// eager-producers, a habit of clients.
     #[arg(long, value_parser = mutation)]
     mutation: Option<Mutation>,
     /// Simulate transactions: clients, coordinators and partitions, in a world of their own.

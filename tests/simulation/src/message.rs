@@ -1,5 +1,8 @@
 //! What travels between nodes, and what a node asks of the world.
 
+use std::fmt;
+
+use metadata::ClusterImage;
 use protocol::grpc::v1::{
     AlterPartitionsRequest, AlteredPartition, AssignDirectoriesRequest, MetadataEntry, Register,
 };
@@ -11,6 +14,9 @@ use crate::serving::Judged;
 
 /// A `node.id`: brokers from 1, controllers from 101.
 pub(crate) type Node = i32;
+
+/// The ids that controllers can have. The first three found the quorum.
+pub(crate) const CONTROLLERS: [Node; 5] = [101, 102, 103, 104, 105];
 
 /// One connection: in order within each direction, in no order beside others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,6 +35,18 @@ pub(crate) struct Entry {
 pub(crate) enum Ended {
     Fenced,
     NotActive,
+    /// The quorum's log does not contain what the broker has stored.
+    ForeignMetadata,
+}
+
+/// The image that a recovered metadata log starts with.
+#[derive(Clone)]
+pub(crate) struct Snapshot(pub(crate) Box<ClusterImage>);
+
+impl fmt::Debug for Snapshot {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "Snapshot({:?})", self.0.offset)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -43,6 +61,7 @@ pub(crate) enum Message {
     State {
         fenced: bool,
     },
+    Snapshot(Snapshot),
     Entries(Vec<Entry>),
     Ended(Ended),
     /// Follower to leader: opens a replication stream.

@@ -4,14 +4,16 @@
 use controller::decisions::{ProbeResult, SessionId};
 use protocol::{IncarnationId, LeaderEpoch};
 
-use crate::controller::VOTERS;
-use crate::message::{Conn, Message, Node};
+use crate::message::{CONTROLLERS, Conn, Message, Node};
 use crate::producers;
 use crate::world::{Event, World};
 
 impl World {
     pub(crate) fn deliver(&mut self, conn: Conn, from: Node, to: Node, run: u64, message: Message) {
-        if VOTERS.contains(&to) {
+        if self.quorum.severed.contains(&conn) && !matches!(message, Message::Reset) {
+            return;
+        }
+        if CONTROLLERS.contains(&to) {
             match self.actives.iter_mut().rev().find(|active| active.node == to) {
                 Some(active) => active.hear(from, conn, message, &mut self.context),
                 None => self.refuse(conn, to, from, &message),

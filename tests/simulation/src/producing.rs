@@ -63,7 +63,7 @@ impl Replica {
 impl Waiting {
     fn acknowledge(&self, me: Node, tp: TopicPartition, context: &mut Context) {
         match self.acks {
-            Acks::All => context.checker.acknowledged(tp, self.at, self.record.value),
+            Acks::All => context.checker.acknowledged(tp, self.record, self.at),
             Acks::Leader => context.checker.acknowledged_by_leader(tp, self.record, self.at),
         }
         self.answer(me, Some(self.at), context);

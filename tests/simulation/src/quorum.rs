@@ -1,22 +1,24 @@
 //! Raft by what it promises: one committed log, the tail of a deposed leader kept or lost, deposed leaders
 //! that do not know it yet, and proposals that it refuses and later ones that it takes in the same term.
 
-use metadata::{Folded, records};
-use protocol::{ClaimId, LeaderEpoch, Offset};
+use metadata::{ClusterImage, Folded, records};
+use protocol::grpc::v1::{MetadataEntry, metadata_record::Record};
+use protocol::{ClaimId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
-use crate::controller::{Active, Appended, Proposal, VOTERS};
+use crate::controller::{Active, Appended, Proposal};
 use crate::message::{Entry, Node};
 use crate::world::{Event, World};
 
 impl World {
-    fn append(&mut self, term: LeaderEpoch, entry: protocol::grpc::v1::MetadataEntry) -> Vec<String> {
+    fn append(&mut self, term: LeaderEpoch, entry: MetadataEntry) -> Vec<String> {
         let offset = Offset(self.log.len() as i64);
         let folded = self.truth.fold(offset, term, Some(&entry));
         let Folded {
             image,
             contradictions,
         } = folded.expect("every entry can be read");
-        self.truth = image;
+        let before = std::mem::replace(&mut self.truth, image);
+        self.note_losses(&before, &entry);
         self.images.push(self.truth.clone());
         self.log.push(Entry {
             offset,
@@ -24,6 +26,32 @@ impl World {
             body: entry,
         });
         contradictions
+    }
+
+    /// Tells the checker of deleted topics and of elections that give up records, if the entry had an effect.
+    fn note_losses(&mut self, before: &ClusterImage, entry: &MetadataEntry) {
+        let checker = &mut self.context.checker;
+        let deleted = before
+            .topics
+            .keys()
+            .filter(|id| !self.truth.topics.contains_key(*id));
+        checker.deleted_topics.extend(deleted);
+        for record in &entry.records {
+            if let Some(Record::PartitionChange(change)) = &record.record
+                && change.unclean
+                && self.context.plan.operations.partition_loss
+                && let Some(topic) = TopicId::from_slice(&change.topic_id)
+                && let tp = TopicPartition::new(topic, PartitionIndex(change.partition))
+                && let Some(partition) = self.truth.partition(tp)
+                && before.partition(tp) != Some(partition)
+            {
+                checker.counts.partition_recoveries += 1;
+                let history = checker.history(tp);
+                history.accept_loss(partition.leader_epoch);
+                // The new leader may have records that its predecessor had deleted.
+                history.deleted_below = 0;
+            }
+        }
     }
 
     /// Appends what the controller has proposed, where Raft has taken it.
@@ -65,20 +93,18 @@ impl World {
         let Some(at) = self.actives.iter().position(|a| a.node == node && a.term == term) else {
             return;
         };
-        let others = VOTERS.iter().filter(|&&other| other != node);
-        let reached = others
-            .filter(|&&other| !self.blocked.contains(&(node, other)))
-            .count();
-        if reached == 0 {
+        if !self.reaches_majority(node) {
             return self.after(50, Event::Commit(node, term));
         }
         let Some(proposal) = self.actives[at].in_flight.pop_front() else {
             return;
         };
         if proposal.refused {
-            return self.claim_again(at, proposal);
+            self.claim_again(at, proposal);
+            return self.replicate_from(node);
         }
         self.append_proposal(at, &proposal);
+        self.replicate_from(node);
         let active = &mut self.actives[at];
         active.committed = self.truth.clone();
         active.settle(proposal.waiting, &self.log, &mut self.context);
@@ -87,12 +113,10 @@ impl World {
     /// A new leader of the quorum: the deposed one's tail is kept to some point, or lost; the deposed one
     /// finds out later.
     pub(crate) fn elect(&mut self) {
-        let able: Vec<Node> = VOTERS
-            .iter()
-            .copied()
-            .filter(|node| self.is_able(*node))
-            .collect();
-        let Some(node) = self.context.random.pick(&able) else {
+        if self.quorum.is_lost {
+            return;
+        }
+        let Some(node) = self.choose_leader() else {
             return self.after(200, Event::Elect);
         };
         let old_term = self.term;
@@ -116,18 +140,18 @@ impl World {
             // More than Raft would do: an entry of an earlier claim behind a later one has no effect.
             self.append(self.term, entry);
         }
-        let active = Active::new(node, self.term, claim, &self.truth, self.context.now, self.trace);
+        self.replicate_from(node);
+        // Not drawn from the trace, which changes with every field that the product adds to a message.
+        let chance = self.context.plan.seed.rotate_left(20) ^ self.term.get() as u64;
+        let mut active = Active::new(node, self.term, claim, &self.truth, self.context.now, chance);
+        active.snapshot.clone_from(&self.quorum.snapshot);
         self.actives.push(active);
         let run = self.term.get() as u64;
         self.after(0, Event::Tick(node, run));
     }
 
     pub(crate) fn is_able(&self, node: Node) -> bool {
-        let cut = VOTERS
-            .iter()
-            .filter(|&&other| self.blocked.contains(&(node, other)))
-            .count();
-        !self.paused.contains_key(&node) && cut < 2
+        !self.paused.contains_key(&node) && self.reaches_majority(node)
     }
 
     pub(crate) fn depose(&mut self, node: Node, term: LeaderEpoch) {

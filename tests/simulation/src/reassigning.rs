@@ -22,6 +22,10 @@ impl World {
         }
         let next = self.context.random.between(200, 5_000);
         self.after(next, Event::Reassign);
+        self.reassign_some_partition();
+    }
+
+    pub(crate) fn reassign_some_partition(&mut self) {
         let partitions = self.partitions();
         let Some(tp) = self.context.random.pick(&partitions) else {
             return;

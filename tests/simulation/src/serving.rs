@@ -3,7 +3,8 @@
 
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use replication::streams::stream_state::{
-    FollowerStream, FollowerView, Lane, LeaderStream, LeaderView, Mend, MendWork, Order, ReadOrder, Work,
+    AppendWork, FollowerStream, FollowerView, Lane, LeaderStream, LeaderView, Mend, MendWork, Order,
+    ReadOrder, Work,
 };
 use replication::streams::{HEARTBEAT, SILENCE};
 use replication::{
@@ -34,6 +35,7 @@ pub(crate) struct Judged {
     generation: u64,
     upper: Offset,
     high_watermark: Offset,
+    log_start: Offset,
 }
 
 /// This broker's partitions as a leader's stream sees them, on behalf of one follower.
@@ -86,13 +88,17 @@ impl FollowerView for Broker {
         let replica = self.process.as_ref()?.replicas.get(&tp)?;
         let state = &replica.state;
         let (leader, leader_epoch) = state.following()?;
+        let mut position = self.disk.logs.get(&tp)?.position(self.pretends);
+        if self.hides_log_start {
+            position.log_start = Offset::ZERO;
+        }
         Some(Position {
             leader,
             leader_epoch,
             in_sync: state.is_in_sync_follower(),
             lacks_room: replica.lacks_room,
             compaction: state.compaction_progress(),
-            position: self.disk.logs.get(&tp)?.position(self.pretends),
+            position,
         })
     }
 }
@@ -111,7 +117,7 @@ impl Broker {
             log_end: log.end(),
             high_watermark: replica.state.high_watermark(),
             removal: replica.state.removal_bounds(),
-            log_start: Offset::ZERO,
+            log_start: log.view(false).start,
         })
     }
 
@@ -121,13 +127,14 @@ impl Broker {
         if leading.leader_epoch != order.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
-        if order.from > leading.log_end {
+        if order.from > leading.log_end || order.from < leading.log_start {
             return Err(ErrorCode::OffsetOutOfRange);
         }
         Ok(Judged {
             generation: self.disk.logs[&order.partition].generation,
             upper: leading.log_end,
             high_watermark: leading.high_watermark,
+            log_start: leading.log_start,
         })
     }
 
@@ -139,7 +146,7 @@ impl Broker {
             base: order.from,
             next: order.from,
             high_watermark: judged.high_watermark,
-            log_start: Offset::ZERO,
+            log_start: judged.log_start,
         };
         if let Some(log) = self.disk.logs.get(&order.partition) {
             let crossed = log.generation != judged.generation;
@@ -360,14 +367,7 @@ impl Broker {
                     Work::Append(append) => {
                         let (tp, generation, bytes) =
                             (append.partition, append.generation, append.batches.len());
-                        let appended = self.append(
-                            tp,
-                            append.leader_epoch,
-                            append.previous,
-                            append.batches,
-                            append.high_watermark,
-                            context,
-                        );
+                        let appended = self.append(append, context);
                         if let Some(stream) = self.stream(leader) {
                             stream.on_appended(tp, generation, bytes, appended, now);
                         }
@@ -396,15 +396,16 @@ impl Broker {
         replica.is_some_and(|replica| replica.state.check_follows(epoch).is_ok())
     }
 
-    fn append(
-        &mut self,
-        tp: TopicPartition,
-        epoch: LeaderEpoch,
-        previous: Offset,
-        batches: bytes::Bytes,
-        high_watermark: Offset,
-        context: &mut Context,
-    ) -> bool {
+    fn append(&mut self, work: AppendWork, context: &mut Context) -> bool {
+        let AppendWork {
+            partition: tp,
+            leader_epoch: epoch,
+            previous,
+            batches,
+            high_watermark,
+            log_start,
+            ..
+        } = work;
         if !self.follows(tp, epoch) || self.is_held(tp) {
             return false;
         }
@@ -436,6 +437,13 @@ impl Broker {
         self.event(tp, context, |state, _, facts| {
             state.on_leader_high_watermark(high_watermark, facts)
         });
+        if let Some(replica) = self
+            .process
+            .as_ref()
+            .and_then(|process| process.replicas.get(&tp))
+        {
+            self.advance_log_start(tp, log_start.min(replica.state.high_watermark()));
+        }
         self.flush(tp, context);
         true
     }
@@ -461,13 +469,17 @@ impl Broker {
             Mend::Restart { log_start } if log.end() >= log_start => return false,
             Mend::Truncate { epoch, end_offset } => {
                 let own = epoch.and_then(|epoch| log.epochs.end_offset(epoch, log.end()));
-                let own_end = own.map_or(Offset::ZERO, |(_, end)| end);
+                let own_end = own.map_or(now.log_start, |(_, end)| end);
                 log.end().min(end_offset).min(own_end)
             }
-            Mend::Restart { log_start } => log_start.min(log.end()),
+            Mend::Restart { log_start } => log_start,
         };
         context.checker.counts.truncations += u64::from(target < log.end());
-        log.truncate(target.0 as usize);
+        if (now.log_start..=now.log_end).contains(&target) {
+            log.truncate(target.0 as usize);
+        } else {
+            log.restart(target);
+        }
         let view = log.view(self.pretends);
         if let Some(process) = &mut self.process {
             process.moved.insert(tp);

@@ -30,6 +30,10 @@ pub enum Mutation {
     LeadsByOldImages,
     /// Entries of the metadata log have no numbers: what was decided on a refused one has an effect.
     Unnumbered,
+    /// A broker deletes every copy that its metadata does not assign to it.
+    RemovesUnassignedCopies,
+    /// Neither a leader nor a follower's stream looks at where the follower's log starts.
+    IgnoresFollowerLogStart,
     /// Idempotent producers have five batches under way before their first one is acknowledged. Nothing is
     /// wrong with that; see `producers` for what comes of it by Kafka's rules.
     EagerProducers,
@@ -37,7 +41,7 @@ pub enum Mutation {
 
 impl Mutation {
     /// All of them.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
         Self::AcksUnsynced,
         Self::SkipsTruncation,
         Self::KeepsDirectory,
@@ -48,6 +52,8 @@ impl Mutation {
         Self::AdoptsAnswers,
         Self::LeadsByOldImages,
         Self::Unnumbered,
+        Self::RemovesUnassignedCopies,
+        Self::IgnoresFollowerLogStart,
         Self::EagerProducers,
     ];
 
@@ -64,6 +70,8 @@ impl Mutation {
             Self::AdoptsAnswers => "adopts-answers",
             Self::LeadsByOldImages => "leads-by-old-images",
             Self::Unnumbered => "unnumbered",
+            Self::RemovesUnassignedCopies => "removes-unassigned-copies",
+            Self::IgnoresFollowerLogStart => "ignores-follower-log-start",
             Self::EagerProducers => "eager-producers",
         }
     }
@@ -81,11 +89,16 @@ pub struct Settings {
 /// Seeds below it are the runs that they were before replicas moved between brokers: the controls are found in them.
 const FIRST_THAT_REASSIGNS: u64 = 100;
 const FIRST_THAT_BALANCES: u64 = 125;
+/// From here on, every odd seed has [`Operations`].
+const FIRST_WITH_OPERATIONS: u64 = 150;
+/// Added to the duration of faults, so that a disaster and its recovery fit in (ms).
+const DISASTER_MS: u64 = 15_000;
 
 /// The run's parameters, drawn anew for each seed: some runs see one kind of fault often and another
 /// never, which finds more than the same mixture every time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
+    pub(crate) seed: u64,
     pub(crate) brokers: i32,
     pub(crate) topics: u64,
     pub(crate) lag_max: Duration,
@@ -113,6 +126,47 @@ pub(crate) struct Plan {
     pub(crate) reassigns: bool,
     /// Whether the balancer runs: then the last broker joins late, and one is lost for good.
     pub(crate) balances: bool,
+    pub(crate) operations: Operations,
+}
+
+/// Operator commands and other rare events in a run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Operations {
+    /// Retention deletes records, sometimes all of them.
+    pub(crate) retention: bool,
+    /// One broker at a time stops receiving metadata, and keeps its session.
+    pub(crate) lagging_metadata: bool,
+    /// Fenced brokers are unregistered. Most of them come back.
+    pub(crate) unregistering: bool,
+    /// Controllers are added and removed.
+    pub(crate) voter_changes: bool,
+    /// The controllers are lost, and the operator runs `ottla quorum recover`.
+    pub(crate) quorum_loss: bool,
+    /// The in-sync replicas are down, and the operator runs `ottla partitions recover`.
+    pub(crate) partition_loss: bool,
+}
+
+impl Operations {
+    fn draw(seed: u64) -> Self {
+        if seed < FIRST_WITH_OPERATIONS || seed.is_multiple_of(2) {
+            return Self::default();
+        }
+        let mut random = Random::new(seed.rotate_left(24) ^ 0x0b);
+        let partition_loss = random.chance(40);
+        Self {
+            retention: random.chance(50) || partition_loss,
+            lagging_metadata: random.chance(60),
+            unregistering: random.chance(50),
+            voter_changes: random.chance(50),
+            quorum_loss: random.chance(50),
+            partition_loss,
+        }
+    }
+
+    /// Whether the operator may give up records. No disk is lost in such a run, so that every loss has one cause.
+    pub(crate) fn has_disasters(self) -> bool {
+        self.quorum_loss || self.partition_loss
+    }
 }
 
 impl Plan {
@@ -121,7 +175,9 @@ impl Plan {
         // From a sequence of its own, so that a seed keeps its other choices.
         let mut disks = Random::new(seed.rotate_left(32) ^ 0x5d);
         let brokers = random.between(3, 4) as i32;
-        Self {
+        let operations = Operations::draw(seed);
+        let mut plan = Self {
+            seed,
             brokers,
             topics: random.between(1, 2),
             lag_max: Duration::from_millis(lag),
@@ -141,7 +197,19 @@ impl Plan {
             balances: seed >= FIRST_THAT_BALANCES
                 && brokers > 3
                 && Random::new(seed.rotate_left(8) ^ 0x17).chance(70),
+            operations,
+        };
+        if operations.has_disasters() {
+            plan.trouble += DISASTER_MS;
+            plan.directories = 1;
+            // Records have to be committed between the steps of a disaster.
+            plan.fault_every *= 4;
         }
+        if operations.has_disasters() || operations.retention {
+            // A leader that has lost a producer's records cannot check its sequences, in Kafka as here.
+            plan.producers = 0;
+        }
+        plan
     }
 
     /// Brokers that are there from the beginning.

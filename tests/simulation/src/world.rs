@@ -10,15 +10,18 @@ use replication::streams::stream_state::ReadOrder;
 
 use crate::broker::Broker;
 use crate::context::Context;
-use crate::controller::{Active, VOTERS};
+use crate::controller::Active;
 use crate::disk::Disk;
 use crate::hangs::{Hang, Hangs};
 use crate::invariants;
-use crate::message::{Conn, Entry, Message, Node, Out};
+use crate::message::{CONTROLLERS, Conn, Entry, Message, Node, Out};
+use crate::partition_recovery::PartitionLoss;
 use crate::producers::{self, Producer};
+use crate::quorum_recovery::{QuorumLoss, Recovered};
 use crate::random::Random;
 use crate::serving::Judged;
 use crate::settings::{Mutation, Plan, Settings};
+use crate::voters::Quorum;
 
 /// What happens at one moment.
 #[derive(Clone, Debug)]
@@ -45,6 +48,13 @@ pub(crate) enum Event {
     Drain,
     /// A broker goes for good.
     Lose,
+    Retention,
+    /// A broker's metadata stops or continues.
+    MetadataLag,
+    Unregister,
+    VoterChange,
+    QuorumLoss(QuorumLoss),
+    PartitionLoss(PartitionLoss),
     Hang(Hang),
     Fault,
     Elect,
@@ -98,6 +108,13 @@ pub(crate) struct World {
     /// The image after each entry.
     pub(crate) images: Vec<ClusterImage>,
     pub(crate) term: LeaderEpoch,
+    pub(crate) quorum: Quorum,
+    /// A quorum recovery that is not active yet.
+    pub(crate) recovered: Option<Recovered>,
+    /// Brokers that do not start before then.
+    pub(crate) down_until: BTreeMap<Node, u64>,
+    /// Nobody writes before then.
+    pub(crate) quiet_until: u64,
     queue: BinaryHeap<Reverse<Due>>,
     foreseen: u64,
     /// Both ends of each connection, and when its last message arrives in each direction.
@@ -119,6 +136,7 @@ impl World {
         let mut random = Random::new(settings.seed);
         let plan = Plan::draw(settings.seed, &mut random);
         let context = Context::new(random, plan, settings.mutation);
+        let founders: Vec<_> = context.voters.iter().map(|&node| (node, node as u64)).collect();
         let mut world = Self {
             context,
             brokers: Vec::new(),
@@ -128,6 +146,10 @@ impl World {
             truth: ClusterImage::default(),
             images: Vec::new(),
             term: LeaderEpoch(0),
+            quorum: Quorum::of(&founders, 0),
+            recovered: None,
+            down_until: BTreeMap::new(),
+            quiet_until: 0,
             queue: BinaryHeap::new(),
             foreseen: 0,
             ends: BTreeMap::new(),
@@ -149,6 +171,7 @@ impl World {
                 process: None,
                 pretends: settings.mutation == Some(Mutation::AcksUnsynced),
                 careless: settings.mutation == Some(Mutation::AppendsWhileAsking),
+                hides_log_start: settings.mutation == Some(Mutation::IgnoresFollowerLogStart),
                 full_until: 0,
                 wiped: false,
                 hurt: false,
@@ -180,7 +203,30 @@ impl World {
             world.after(2_000, Event::Balance);
             world.after(2_000, Event::Drain);
         }
+        world.schedule_operations();
         world
+    }
+
+    fn schedule_operations(&mut self) {
+        let operations = self.context.plan.operations;
+        let events = [
+            (operations.retention, Event::Retention),
+            (operations.lagging_metadata, Event::MetadataLag),
+            (operations.unregistering, Event::Unregister),
+            (operations.voter_changes, Event::VoterChange),
+            (operations.quorum_loss, Event::QuorumLoss(QuorumLoss::Begin)),
+            (
+                operations.partition_loss,
+                Event::PartitionLoss(PartitionLoss::Begin),
+            ),
+        ];
+        for (_, event) in events.into_iter().filter(|(is_planned, _)| *is_planned) {
+            let delay = self
+                .context
+                .random
+                .between(2_500, 2_500 + self.context.plan.trouble / 3);
+            self.after(delay, event);
+        }
     }
 
     /// While faults go on.
@@ -300,6 +346,12 @@ impl World {
             Event::Balance => self.balance(),
             Event::Drain => self.drain(),
             Event::Lose => self.lose_broker(),
+            Event::Retention => self.run_retention(),
+            Event::MetadataLag => self.toggle_metadata_lag(),
+            Event::Unregister => self.unregister(),
+            Event::VoterChange => self.change_voters(),
+            Event::QuorumLoss(step) => self.continue_quorum_loss(step),
+            Event::PartitionLoss(step) => self.continue_partition_loss(step),
             Event::Hang(hang) => self.go_on_hanging(hang),
             Event::Fault => self.fault(),
             Event::Elect => self.elect(),
@@ -345,7 +397,7 @@ impl World {
     }
 
     fn tick(&mut self, node: Node, run: u64) {
-        if VOTERS.contains(&node) {
+        if CONTROLLERS.contains(&node) {
             if let Some(active) = self
                 .actives
                 .iter_mut()
@@ -361,7 +413,11 @@ impl World {
     }
 
     fn start(&mut self, node: Node) {
-        if self.lost == Some(node) {
+        let is_kept_down = self
+            .down_until
+            .get(&node)
+            .is_some_and(|&until| self.context.now < until);
+        if self.lost == Some(node) || is_kept_down {
             return;
         }
         let Some(broker) = self.broker(node).filter(|broker| broker.process.is_none()) else {

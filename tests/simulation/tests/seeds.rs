@@ -55,9 +55,58 @@ fn seeds_that_heal_by_themselves_hold() {
     );
 }
 
+/// From 150 on, odd seeds add retention, lagging metadata, unregistering, voter changes and both recovery commands.
+#[test]
+fn seeds_with_operator_commands_hold() {
+    let mut counts = Counts::default();
+    // In 193, a returning follower has diverged records below the leader's log start.
+    for seed in (151..=193).step_by(2) {
+        let settings = Settings { seed, mutation: None };
+        let report = run(settings);
+        assert_eq!(report.violation, None, "again: {}", command(settings));
+        counts += report.counts;
+    }
+    let covered = [
+        counts.emptied_logs,
+        counts.metadata_lags,
+        counts.unregistrations,
+        counts.voter_changes,
+        counts.quorum_recoveries,
+        counts.rejected_quorums,
+        counts.partition_recoveries,
+        counts.strays,
+        counts.removed_copies,
+    ];
+    assert!(!covered.contains(&0), "{counts}");
+}
+
+/// The seed violates `invariant` with the mutation, and holds without it.
+fn is_found_by_seed(seed: u64, mutation: Mutation, invariant: &str) {
+    let violated = |mutation| first_violation(seed..seed + 1, mutation);
+    assert_eq!(violated(None), None);
+    assert_eq!(
+        violated(Some(mutation)).map(|(name, _)| name),
+        Some(invariant),
+        "if the schedule has changed, find another seed: cargo run -p simulation -- --from 150 --mutation {}",
+        mutation.name()
+    );
+}
+
+/// The quorum is recovered without the brokers that know of a new topic.
+#[test]
+fn removing_a_copy_that_the_metadata_does_not_know_is_found() {
+    is_found_by_seed(213, Mutation::RemovesUnassignedCopies, "RemovalLosesNothing");
+}
+
+/// A stale replica is recovered as leader, and a replica that retention has emptied comes back.
+#[test]
+fn joining_the_isr_without_the_start_of_the_log_is_found() {
+    is_found_by_seed(185, Mutation::IgnoresFollowerLogStart, "IsrHoldsWholeLog");
+}
+
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in 0..5 {
+    for seed in (0..4).chain([213]) {
         let settings = Settings { seed, mutation: None };
         assert_eq!(run(settings), run(settings), "{}", command(settings));
     }

@@ -18,6 +18,9 @@ pub(crate) fn tails(brokers: &[Broker], truth: &ClusterImage, checker: &mut Chec
         let last_epoch = history.leaders.last_key_value().map(|(&epoch, _)| epoch);
         let mut lost_from = None;
         for (&(epoch, at), &value) in &history.by_leader {
+            if (at.0 as usize) < log.start.max(history.compared_from()) {
+                continue;
+            }
             let there = log.records.get(at.0 as usize).map(|record| record.value);
             match (there == Some(value), lost_from) {
                 (true, Some((lost_in, first))) if lost_in == epoch => {

@@ -20,6 +20,10 @@ pub(crate) fn read(broker: &Broker, tp: TopicPartition, from: usize, context: &m
     else {
         return;
     };
+    let history = context.checker.history(tp);
+    if !history.covers(log) || from < history.compared_from() {
+        return;
+    }
     context.checker.counts.reads += 1;
     let range = from..(upper.0 as usize).max(from);
     let served = log.records.get(range.clone()).map(<[_]>::to_vec);

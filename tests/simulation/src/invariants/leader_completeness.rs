@@ -24,6 +24,7 @@ pub(super) fn poll(brokers: &[Broker], truth: &ClusterImage, checker: &mut Check
             let log = leader.disk.meant(tp, partition.directory_of(BrokerId(leader.id)));
             let has = log.map_or(0, |log| log.verified);
             let last = history.acknowledged.last_key_value();
+            let last = last.filter(|(at, _)| at.0 as usize >= history.deleted_below);
             let missing = last.filter(|(at, value)| {
                 let there = log.and_then(|log| log.records.get(at.0 as usize));
                 there.map(|record| record.value) != Some(**value)

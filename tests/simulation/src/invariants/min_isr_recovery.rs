@@ -18,8 +18,8 @@ pub(super) fn poll(brokers: &[Broker], truth: &ClusterImage, checker: &mut Check
             });
             let needed = min_insync_replicas(truth, &topic.name, partition);
             let candidates = partition.isr.len() + partition.elr.len();
-            if candidates + lost.count() < needed {
-                let tp = TopicPartition::new(id, index);
+            let tp = TopicPartition::new(id, index);
+            if candidates + lost.count() < needed && !checker.history(tp).is_undecided() {
                 let what = format!("{tp}: {candidates} candidates, {needed} are needed: {partition:?}");
                 checker.fail("MinIsrRecoveryQuorum", what);
             }

@@ -6,6 +6,7 @@ mod acks_one;
 mod consistent_read;
 mod high_watermark;
 mod idempotence;
+mod isr_log_start;
 mod leader_candidates;
 mod leader_completeness;
 mod lease;
@@ -13,6 +14,7 @@ mod log_matching;
 mod metadata_log;
 mod min_isr_recovery;
 mod recovery;
+mod removal;
 mod replication_quorum;
 
 use crate::world::World;
@@ -36,10 +38,12 @@ pub(crate) fn poll(world: &mut World) {
     log_matching::poll(brokers, checker);
     high_watermark::poll(brokers, checker);
     idempotence::poll(checker);
+    isr_log_start::poll(brokers, truth, checker);
     leader_candidates::poll(brokers, truth, checker);
     leader_completeness::poll(brokers, truth, checker);
     lease::poll(brokers, checker);
     metadata_log::poll(brokers, actives, images, checker);
     min_isr_recovery::poll(brokers, truth, checker);
+    removal::poll(brokers, checker);
     replication_quorum::poll(brokers, truth, checker);
 }

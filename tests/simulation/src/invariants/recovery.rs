@@ -2,7 +2,7 @@
 //! committed to their end, with everything that was ever acknowledged in them.
 
 use metadata::ClusterImage;
-use protocol::TopicPartition;
+use protocol::{Offset, TopicPartition};
 
 use crate::broker::Broker;
 use crate::checker::Checker;
@@ -32,9 +32,13 @@ pub(crate) fn missing(brokers: &[Broker], truth: &ClusterImage) -> Option<String
                         broker.id
                     ));
                 }
-                logs.push(&log.records);
+                logs.push(log);
             }
-            if logs.windows(2).any(|pair| pair[0] != pair[1]) {
+            let start = logs.iter().map(|log| log.start).max().unwrap_or(0);
+            if logs
+                .windows(2)
+                .any(|pair| pair[0].records.get(start..) != pair[1].records.get(start..))
+            {
                 return Some(format!("the logs of {tp} differ"));
             }
         }
@@ -61,9 +65,9 @@ pub(crate) fn lost(brokers: &[Broker], truth: &ClusterImage, checker: &mut Check
             continue;
         }
         let log = leaders_log(brokers, truth, tp);
-        for (at, value) in &history.acknowledged {
+        for (at, value) in history.acknowledged.range(Offset(history.deleted_below as i64)..) {
             let found = log
-                .and_then(|log| log.records.get(at.0 as usize))
+                .and_then(|log| log.get(at.0 as usize))
                 .map(|record| record.value);
             if found != Some(*value) {
                 lost = Some(format!(
