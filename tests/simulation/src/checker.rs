@@ -112,6 +112,11 @@ impl Checker {
     /// A record is about to be appended to `log`.
     pub(crate) fn appended(&mut self, tp: TopicPartition, log: &Log, record: Record) {
         let at = log.records.len();
+        if let Some(last) = log.last_epoch().filter(|&last| last > record.epoch) {
+            // The product's storage rejects such an append, so the partition would take no writes.
+            let what = format!("{tp} offset {at}: epoch {} after epoch {last}", record.epoch);
+            self.fail("LeaderEpochsIncrease", what);
+        }
         // Leader and follower compare epochs only where both still have the records.
         let is_comparable = at > self.history(tp).deleted_below.max(log.start);
         let before = log.last_epoch().filter(|_| is_comparable);

@@ -30,6 +30,7 @@
 //! | ControllerCompleteness | when a controller is elected (`voters`) |
 //! | RecoveryKeepsMetadata | when the quorum is recovered (`quorum_recovery`) |
 //! | OneLeaderPerEpoch | when a replica begins to lead (`checker`) |
+//! | LeaderEpochsIncrease | when a record is appended (`checker`) |
 //! | InconsistentOffsets | when a record is acknowledged (`checker`) |
 //! | ConsistentRead | at every read, at leaders and followers, deposed ones too |
 //! | EventuallyWriteIsAcceptedOrRejected, EventuallyWhole | within two minutes after faults end |

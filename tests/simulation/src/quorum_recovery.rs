@@ -136,7 +136,6 @@ impl World {
         let controller = survivor.map(|offset| ControllerMetadata {
             id: BrokerId(CONTROLLERS[0]),
             image: Arc::new(self.images[offset].clone()),
-            claims: BTreeMap::new(),
         });
         let controllers = controller.as_slice();
         let (base, has_diverged) = match select_base(&offered, controllers, None) {
@@ -145,8 +144,7 @@ impl World {
             }
             selected => (selected, false),
         };
-        let base = base.ok().map(|base| base.image);
-        let Some(base) = base.filter(|base| !self.misses_a_recovery(base)) else {
+        let Ok(base) = base.map(|base| base.image) else {
             return self.after(RETRY, Event::QuorumLoss(QuorumLoss::Recover { survivor }));
         };
         if let Some((id, newer)) = offered
@@ -159,14 +157,22 @@ impl World {
             );
             self.context.checker.fail("RecoveryKeepsMetadata", what);
         }
-        // The product skips 2^32 offsets, to get past those that it does not know of. Here all are known.
         let recovery = Recovery {
             base: base.offset.unwrap_or_default(),
             base_epoch: base.epoch,
-            start: Offset(self.log.len() as i64 + 1),
+            start: Offset(self.context.random.between(1 << 32, 1 << 33) as i64),
             time_ms: self.context.now as i64,
         };
-        let image = recovered_image(&base, recovery, self.term.next()).expect("the epochs have room");
+        let mut image = recovered_image(&base, recovery, self.term.next()).expect("the epochs have room");
+        // The product skips that many offsets to get past those that it does not know of. Here all are known, and they
+        // are indexes, so the gap is closed again.
+        let start = Offset(self.log.len() as i64 + 1);
+        image.offset = Some(start);
+        image.recoveries.pop();
+        image.recoveries.push(Recovery { start, ..recovery });
+        if self.lowers_leader_epochs(&image) {
+            return self.after(RETRY, Event::QuorumLoss(QuorumLoss::Recover { survivor }));
+        }
         let (required, excluded): (BTreeSet<_>, _) =
             offered.keys().partition(|id| base.continues(&offered[id]));
         let seen = offered
@@ -190,14 +196,17 @@ impl World {
         self.after(delay, Event::QuorumLoss(QuorumLoss::Activate { survivor }));
     }
 
-    /// Whether a silent broker has followed a recovery that `base` lacks. Both recoveries would hand out the same leader
-    /// epochs, so the operator waits for that broker.
-    fn misses_a_recovery(&self, base: &ClusterImage) -> bool {
-        let mut followed = self
+    /// Whether a silent broker has followed an unrelated recovery that drew higher leader epochs. If that broker is
+    /// overridden and then elected, its log rejects appends. The product does not prevent this, so the run avoids it.
+    fn lowers_leader_epochs(&self, image: &ClusterImage) -> bool {
+        let mut logs = self
             .brokers
             .iter()
-            .filter_map(|broker| broker.disk.metadata.recoveries.last());
-        followed.any(|recovery| !base.recoveries.contains(recovery))
+            .flat_map(|broker| broker.disk.logs.iter().chain(&broker.disk.strays));
+        logs.any(|(&tp, log)| {
+            let partition = image.partition(tp);
+            partition.is_some_and(|partition| log.last_epoch() > Some(partition.leader_epoch))
+        })
     }
 
     fn activate(&mut self, survivor: Option<usize>) {
