@@ -9,7 +9,7 @@ mod support;
 use std::{
     collections::BTreeSet,
     fs,
-    io::Write,
+    io::{BufRead, BufReader, Write},
     path::Path,
     process::{Child, ChildStdin, Command, Stdio},
     sync::{
@@ -20,7 +20,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use support::{
     free_port,
     server_node::{ServerNode, broker_properties, controller_properties, loopback, ottla, properties},
@@ -211,4 +211,77 @@ fn replicas_leave_a_lost_broker_and_a_decommissioned_one() {
 
     let count = writer.end();
     assert_eq!(missing(&cluster, count), Vec::<u64>::new(), "of {count}");
+
+    commands_say_why_a_replica_cannot_move(&mut cluster);
+}
+
+/// Broker 5 dies with the only replica of a partition. This shares the cluster above, which takes long to start.
+fn commands_say_why_a_replica_cannot_move(cluster: &mut Cluster) {
+    let reassign = |to| {
+        [
+            "partitions",
+            "reassign",
+            "--topic",
+            "single",
+            "--partition",
+            "0",
+            "--to",
+            to,
+        ]
+    };
+    let describe = |cluster: &Cluster| -> Value {
+        serde_json::from_str(&cluster.run(&["topics", "describe", "single", "--output", "json"])).unwrap()
+    };
+    cluster.run(&[
+        "topics",
+        "create",
+        "single",
+        "--partitions",
+        "1",
+        "--replication-factor",
+        "1",
+    ]);
+    cluster.run(&reassign("5"));
+    wait_until("the replica is on broker 5", || {
+        describe(cluster)[0]["replicas"] == json!([5])
+    });
+    let is_pinned = |cluster: &Cluster| cluster.run(&["balance", "status"]).contains("pinned");
+    wait_until("the partition is pinned", || is_pinned(cluster));
+    cluster.run(&["partitions", "unpin", "single"]);
+    wait_until("the partition is unpinned", || !is_pinned(cluster));
+
+    cluster.brokers[4].kill();
+    let reason = "the partition has no leader to copy from";
+    wait_until("the balancer gives the reason", || {
+        cluster.run(&["balance", "status"]).contains(reason)
+    });
+    let mut waiting = cluster.command(&["brokers", "decommission", "5"]);
+    let mut waiting = waiting.stdout(Stdio::piped()).spawn().unwrap();
+    let lines = BufReader::new(waiting.stdout.take().unwrap()).lines();
+    let printed: Vec<String> = lines.take(2).map(Result::unwrap).collect();
+    waiting.kill().unwrap();
+    waiting.wait().unwrap();
+    assert!(
+        printed[1].starts_with(&format!("single-0 cannot move: {reason}")),
+        "{printed:?}"
+    );
+
+    let doctor = cluster.command(&["doctor", "--interval", "1"]).output().unwrap();
+    assert!(
+        String::from_utf8_lossy(&doctor.stdout).contains(reason),
+        "{doctor:?}"
+    );
+    let accepted = cluster.command(&reassign("1")).output().unwrap();
+    assert!(
+        String::from_utf8_lossy(&accepted.stderr).contains(reason),
+        "{accepted:?}"
+    );
+}
+
+fn wait_until(what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + A_WHILE;
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        thread::sleep(LOOK_AGAIN);
+    }
 }
