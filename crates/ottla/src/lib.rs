@@ -5,6 +5,7 @@
 mod commands;
 mod config;
 mod logging;
+mod printable;
 mod roles;
 
 use std::process::ExitCode;
@@ -27,7 +28,8 @@ pub fn run() -> ExitCode {
     match arguments.command.run() {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("ottla: {}", sentence(&error));
+            let lines: Vec<String> = sentence(&error).split('\n').map(printable::printable).collect();
+            eprintln!("ottla: {}", lines.join("\n"));
             ExitCode::FAILURE
         }
     }

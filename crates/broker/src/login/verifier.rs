@@ -63,18 +63,29 @@ impl Verifier {
                 credential: scram::credential_for(&self.images.current().scram_credentials, &user, mechanism),
                 nonce: nonce(),
             },
-            Question::Password { user, password } => {
-                Finding::Password(self.check_password(user, password).await)
-            }
+            Question::Password { user, password } => Finding::Password(
+                self.check_with(SaslSettings::check_password, user, password)
+                    .await,
+            ),
             Question::Token(token) => Finding::Token(self.check_token(&token).await),
         }
     }
 
-    /// Whether this is the user's password.
-    pub(crate) async fn check_password(&self, user: String, password: Secret) -> PasswordCheck {
+    /// Whether any mechanism of the listener would accept this password.
+    pub(crate) async fn check_basic_password(&self, user: String, password: Secret) -> PasswordCheck {
+        self.check_with(SaslSettings::check_basic_password, user, password)
+            .await
+    }
+
+    async fn check_with(
+        &self,
+        check: fn(&SaslSettings, &scram::ScramCredentials, &str, &Secret) -> PasswordCheck,
+        user: String,
+        password: Secret,
+    ) -> PasswordCheck {
         let _turn = self.hashing.acquire().await.expect("it is never closed");
         let (settings, image) = (Arc::clone(&self.settings), self.images.current());
-        let check = move || settings.check_password(&image.scram_credentials, &user, &password);
+        let check = move || check(&settings, &image.scram_credentials, &user, &password);
         tokio::task::spawn_blocking(check)
             .await
             .expect("checking a password does not panic")

@@ -108,7 +108,7 @@ impl Door {
         }
         let check = self
             .verifier
-            .check_password(user.to_owned(), Secret::new(password));
+            .check_basic_password(user.to_owned(), Secret::new(password));
         if check.await == PasswordCheck::Wrong {
             return Err(format!("wrong password for user {user:?}, or no such user"));
         }

@@ -192,7 +192,7 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
     fixed(
         "config.providers",
         ConfigKind::List,
-        None,
+        Some(""),
         Valid::Any,
         "The names of the [config providers](security.md#secrets-from-files-and-the-environment) that placeholders in this \
          node's configuration may use. Each needs `config.providers.NAME.class`.",

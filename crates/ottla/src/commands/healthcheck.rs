@@ -16,9 +16,12 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// Asks a node whether it is ready. Exit code 0: it is; 1: it is not, or cannot be reached.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Healthcheck {
-    /// A broker's client port, or a controller's internal port.
-    #[arg(long, default_value = "localhost:9092")]
-    address: String,
+    /// A broker's client port, or a controller's internal port. It takes precedence over --bootstrap-server.
+    #[arg(long, value_name = "HOST:PORT")]
+    address: Option<String>,
+    /// Client ports as host:port,host:port. The first one is checked, because each node answers only for itself.
+    #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER", default_value = "localhost:9092")]
+    bootstrap_server: String,
     /// Ask whether the process lives instead of whether it is ready.
     #[arg(long)]
     live: bool,
@@ -31,16 +34,21 @@ pub(crate) struct Healthcheck {
 }
 
 impl Healthcheck {
+    fn address(&self) -> &str {
+        let first = || self.bootstrap_server.split(',').next().unwrap_or_default().trim();
+        self.address.as_deref().unwrap_or_else(first)
+    }
+
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let timeout = Duration::from_millis(self.timeout.max(1));
         let path = if self.live { "/livez" } else { "/readyz" };
         let (began, wait) = (Instant::now(), Duration::from_millis(self.wait));
-        let mut answer = ask(&self.address, path, timeout);
+        let mut answer = ask(self.address(), path, timeout);
         while !answer.as_deref().is_ok_and(is_yes) && began.elapsed() < wait {
             thread::sleep(ASK_AGAIN);
-            answer = ask(&self.address, path, timeout);
+            answer = ask(self.address(), path, timeout);
         }
-        let answer = answer.with_context(|| format!("no answer from {}", self.address))?;
+        let answer = answer.with_context(|| format!("no answer from {}", self.address()))?;
         let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body.trim());
         println!("{body}");
         Ok(if is_yes(&answer) {
@@ -78,4 +86,29 @@ fn ask(address: &str, path: &str, timeout: Duration) -> anyhow::Result<String> {
         }
     }
     Err(last.map_or_else(|| anyhow::anyhow!("{address} resolves to no address"), Into::into))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        healthcheck: Healthcheck,
+    }
+
+    #[test]
+    fn the_node_that_the_user_named_is_checked() {
+        let address = |line: &str| {
+            Command::parse_from(line.split(' '))
+                .healthcheck
+                .address()
+                .to_owned()
+        };
+        assert_eq!(address("healthcheck --bootstrap-server a:1,b:2"), "a:1");
+        assert_eq!(address("healthcheck --bootstrap-server a:1 --address c:3"), "c:3");
+    }
 }

@@ -5,7 +5,12 @@
 //! that Kafka has and Ottla does not is a warning. So is a variable that stands for no key: Kubernetes gives
 //! every container beside a service named `ottla` an `OTTLA_PORT` and an `OTTLA_SERVICE_HOST`.
 
-use std::{collections::BTreeMap, fs::File, io::BufReader, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::File,
+    io::BufReader,
+    path::Path,
+};
 
 use anyhow::{Context, bail};
 use metadata::{
@@ -17,7 +22,7 @@ use metadata::{
 };
 use security::Secret;
 
-use super::providers;
+use super::{providers, unapplied};
 
 /// Environment variables that are not configuration keys.
 const RESERVED: [&str; 5] = [
@@ -104,8 +109,11 @@ impl Layers {
     pub(crate) fn resolve(self) -> anyhow::Result<Properties> {
         let mut values = self.file;
         values.extend(self.environment);
-        values.extend(self.command_line);
+        values.extend(self.command_line.clone());
         let provided = providers::resolve_placeholders(&mut values)?;
+        let of_no_listener = unapplied::match_listener_keys(&mut values, &self.command_line);
+        unapplied::reject_plugins(&values)?;
+        unapplied::reject_unmapped_listeners(&values)?;
         let (absent, mut values): (BTreeMap<_, _>, BTreeMap<_, _>) =
             values.into_iter().partition(|(key, _)| is_known_but_absent(key));
         for (key, value) in &values {
@@ -133,7 +141,12 @@ impl Layers {
         Ok(Properties {
             values,
             secrets,
-            without_effect: absent.into_keys().collect(),
+            without_effect: absent
+                .into_keys()
+                .chain(of_no_listener)
+                .collect::<BTreeSet<_>>()
+                .into_iter()
+                .collect(),
             strange_variables: self.strange_variables,
         })
     }
@@ -224,7 +237,12 @@ mod tests {
             .resolve()
             .expect("valid");
         assert_eq!(properties.secrets[key].expose(), "ottla");
-        assert!(properties.without_effect.is_empty());
+        assert!(
+            properties
+                .without_effect
+                .iter()
+                .all(|key| !key.contains("providers"))
+        );
         for key in ["config.providers", "config.providers.env.class", key] {
             assert!(
                 validate(Scope::Broker, key, "env").is_err(),

@@ -10,6 +10,7 @@ mod reader;
 mod sasl;
 mod security;
 mod tls;
+mod unapplied;
 
 pub(crate) use client_file::read_client_properties;
 pub(crate) use layers::{Layers, Properties};

@@ -591,7 +591,9 @@ mod tests {
             let tls = with(&[map, ("ottla.internal.tls", step)]).expect("valid");
             tls.expect("TLS").step
         };
-        assert_eq!(with(&[]).expect("valid"), None);
+        with(&[]).expect_err("the listener has a key, and no protocol");
+        let plain = ("listener.security.protocol.map", "INTERNAL:PLAINTEXT");
+        assert_eq!(with(&[plain]).expect("valid"), None);
         assert_eq!(with(&[map]).expect("valid").expect("TLS").step, TlsStep::Require);
         assert_eq!([step("accept"), step("dial")], [TlsStep::Accept, TlsStep::Dial]);
         let by_protocol = with(&[("security.inter.broker.protocol", "SSL")]).expect("valid");

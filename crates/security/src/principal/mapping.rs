@@ -43,6 +43,14 @@ pub enum InvalidMapping {
         /// What the compiler said.
         why: String,
     },
+    /// A replacement that names a group which its pattern does not have. Every certificate would become the same user.
+    #[error(
+        "the replacement {replacement:?} refers to a group that the pattern does not name; write (?<name>…) in the pattern"
+    )]
+    UnknownGroup {
+        /// As written.
+        replacement: String,
+    },
 }
 
 impl Default for PrincipalMapping {
@@ -102,6 +110,10 @@ impl Rule {
                 pattern: pattern.to_owned(),
                 why: error.to_string(),
             })?;
+        if !has_named_groups(&compiled, replacement) {
+            let replacement = replacement.to_owned();
+            return Err(InvalidMapping::UnknownGroup { replacement });
+        }
         let rule = Self::Replace {
             pattern: compiled,
             replacement: replacement.to_owned(),
@@ -142,6 +154,22 @@ fn to_slash(text: &str) -> Option<(&str, &str)> {
     None
 }
 
+/// Whether the pattern has every group that the replacement refers to as `${name}`.
+fn has_named_groups(pattern: &Regex, replacement: &str) -> bool {
+    let mut rest = replacement.chars();
+    while let Some(character) = rest.next() {
+        if character == '\\' {
+            rest.next();
+        } else if let ('$', Some(reference)) = (character, rest.as_str().strip_prefix('{')) {
+            let name = reference.split_once('}').map(|(name, _)| name);
+            if name.is_none() || !pattern.capture_names().any(|known| known == name) {
+                return false;
+            }
+        }
+    }
+    true
+}
+
 /// Puts groups where Java does: `$1` is the first one whatever follows it, as many digits count as there are groups
 /// for, and a backslash takes the next character as it is. A group that the pattern does not have stays as it stands.
 fn expand(replacement: &str, groups: &Captures<'_>) -> String {
@@ -150,6 +178,10 @@ fn expand(replacement: &str, groups: &Captures<'_>) -> String {
     while let Some(character) = rest.next() {
         match character {
             '\\' => expanded.extend(rest.next()),
+            '$' if rest.next_if_eq(&'{').is_some() => {
+                let name: String = rest.by_ref().take_while(|&next| next != '}').collect();
+                expanded.push_str(groups.name(&name).map_or("", |group| group.as_str()));
+            }
             '$' => {
                 let mut number = None;
                 while let Some(digit) = rest.peek().and_then(|next| next.to_digit(10)) {
@@ -217,6 +249,22 @@ mod tests {
         ] {
             let rules = format!("RULE:CN=(.)/{replacement}/");
             assert_eq!(map(&rules, "CN=a").as_deref(), Some(user), "{replacement}");
+        }
+    }
+
+    #[test]
+    fn a_named_group_is_replaced_or_the_rule_is_rejected() {
+        let rule = |replacement| format!("RULE:^CN=(?<name>[^,]+).*$/{replacement}/L");
+        assert_eq!(
+            map(&rule("${name}@x"), "CN=Billing,O=a").as_deref(),
+            Some("User:billing@x")
+        );
+        for replacement in ["${nmae}", "${name", "${}"] {
+            let error = PrincipalMapping::parse(&rule(replacement)).err();
+            assert!(
+                matches!(error, Some(InvalidMapping::UnknownGroup { .. })),
+                "{replacement}"
+            );
         }
     }
 

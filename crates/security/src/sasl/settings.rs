@@ -79,19 +79,96 @@ pub struct OAuthBearerSettings {
 }
 
 impl SaslSettings {
-    /// Whether this is the user's password: among the listener's own users, or where it has none, the cluster's.
+    /// Checks a PLAIN login: against the listener's own users or, if it has none, against the cluster's.
     pub fn check_password(&self, cluster: &ScramCredentials, user: &str, password: &Secret) -> PasswordCheck {
         let right = match &self.plain_users {
             Some(users) => users.get(user).is_some_and(|expected| {
                 let (expected, given) = (expected.expose().as_bytes(), password.expose().as_bytes());
                 expected.ct_eq(given).into()
             }),
-            None => scram::is_password(cluster, user, password.expose()),
+            // The credential of an enabled mechanism is the one that this listener's operators keep current.
+            None => match self
+                .scram_mechanisms()
+                .find(|&mechanism| cluster.contains_key(&(user.to_owned(), mechanism)))
+            {
+                Some(mechanism) => {
+                    scram::credential_for(cluster, user, mechanism).is_of(mechanism, password.expose())
+                }
+                None => scram::is_password(cluster, user, password.expose()),
+            },
         };
         if right {
             PasswordCheck::Right
         } else {
             PasswordCheck::Wrong
+        }
+    }
+
+    /// Checks HTTP Basic authorization. It accepts exactly the passwords that one of the listener's mechanisms accepts.
+    pub fn check_basic_password(
+        &self,
+        cluster: &ScramCredentials,
+        user: &str,
+        password: &Secret,
+    ) -> PasswordCheck {
+        let is_plain = self.mechanisms.contains(&Mechanism::Plain)
+            && self.check_password(cluster, user, password) == PasswordCheck::Right;
+        let is_scram =
+            |mechanism| scram::credential_for(cluster, user, mechanism).is_of(mechanism, password.expose());
+        if is_plain || self.scram_mechanisms().any(is_scram) {
+            PasswordCheck::Right
+        } else {
+            PasswordCheck::Wrong
+        }
+    }
+
+    fn scram_mechanisms(&self) -> impl Iterator<Item = ScramMechanism> {
+        self.mechanisms.iter().filter_map(|mechanism| match mechanism {
+            Mechanism::Scram(scram) => Some(*scram),
+            Mechanism::Plain | Mechanism::OAuthBearer => None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::num::NonZeroU32;
+
+    use super::*;
+    use crate::scram::ScramCredential;
+    use crate::scram::ScramMechanism::{Sha256, Sha512};
+
+    #[test]
+    fn basic_authorization_accepts_what_the_enabled_mechanisms_accept() {
+        let iterations = NonZeroU32::new(4096).expect("not 0");
+        let credentials = [(Sha256, "old"), (Sha512, "new")].map(|(mechanism, password)| {
+            let credential =
+                ScramCredential::from_password(mechanism, b"salt".to_vec(), iterations, password);
+            (("app".to_owned(), mechanism), credential)
+        });
+        let cluster: ScramCredentials = credentials.into_iter().collect();
+        let in_file = || Some([("app".to_owned(), Secret::new("file"))].into());
+        let scram = Mechanism::Scram(Sha512);
+        for (mechanisms, plain_users, expected) in [
+            (vec![scram], None, vec!["new"]),
+            (vec![Mechanism::Plain, scram], None, vec!["new"]),
+            (vec![Mechanism::Plain], in_file(), vec!["file"]),
+            (vec![Mechanism::Plain, scram], in_file(), vec!["new", "file"]),
+        ] {
+            let settings = SaslSettings {
+                mechanisms,
+                plain_users,
+                oauth: None,
+                max_receive_bytes: 1,
+                max_reauth: None,
+                failure_delay: Duration::ZERO,
+            };
+            let accepts = |password: &&str| {
+                settings.check_basic_password(&cluster, "app", &Secret::new(*password))
+                    == PasswordCheck::Right
+            };
+            let accepted: Vec<&str> = ["old", "new", "file"].into_iter().filter(accepts).collect();
+            assert_eq!(accepted, expected, "{:?}", settings.mechanisms);
         }
     }
 }

@@ -336,7 +336,11 @@ fn explain(target: &Target, request: ExplainAccessRequest) -> anyhow::Result<Exi
         }
         let word = if reply.allowed { "yes" } else { "no" };
         match reply.acl {
-            Some(acl) => println!("{word}: {}: {}", reply.reason, sentence(&acl)),
+            Some(acl) => println!(
+                "{word}: {}: {}",
+                reply.reason,
+                crate::printable::printable(&sentence(&acl))
+            ),
             None => println!("{word}: {}", reply.reason),
         }
         Ok(ExitCode::SUCCESS)

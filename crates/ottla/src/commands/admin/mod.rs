@@ -16,7 +16,6 @@ mod login_check;
 mod moment;
 mod output;
 mod partitions;
-mod printable;
 mod quorum;
 mod quotas;
 mod top;

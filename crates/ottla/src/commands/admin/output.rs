@@ -5,6 +5,8 @@ use std::io::Write;
 use comfy_table::{Table, presets};
 use serde_json::{Map, Value};
 
+use crate::printable::printable;
+
 /// How answers are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
@@ -59,7 +61,7 @@ impl Rows {
             .set_header(self.headings.iter().map(|heading| heading.to_uppercase()));
         for row in self.rows {
             table.add_row(row.into_iter().map(|cell| {
-                match cell {
+                printable(&match cell {
                     Value::String(text) => text,
                     Value::Null => "-".to_owned(),
                     Value::Array(items) => items
@@ -68,7 +70,7 @@ impl Rows {
                         .collect::<Vec<_>>()
                         .join(","),
                     other => other.to_string(),
-                }
+                })
             }));
         }
         table
@@ -100,6 +102,14 @@ mod tests {
         let json = rows().json();
         assert_eq!(json[0]["leader_epoch"], 3);
         assert_eq!(json[0]["isr"][1], 2);
+    }
+
+    #[test]
+    fn a_name_cannot_control_the_terminal() {
+        let mut rows = Rows::new(["group"]);
+        rows.push(["app\x1b[2J\n".into()]);
+        let text = rows.table().to_string();
+        assert!(text.contains(r"app\u{1b}[2J\n"), "{text}");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::{fmt, process::ExitCode};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
-use crate::commands::admin::printable::printable;
+use crate::printable::printable;
 
 /// The kinds of problems; causes stand before their effects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -21,7 +21,7 @@ use anyhow::{Context, anyhow, ensure};
 use tokio::sync::watch;
 
 use super::bootstrap::{Bootstrap, block_on};
-use super::printable::printable;
+use crate::printable::printable;
 use connection::Brokers;
 use snapshot::Snapshot;
 use terminal::{Event, Terminal};

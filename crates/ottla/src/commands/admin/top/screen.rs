@@ -14,7 +14,8 @@ use super::pages;
 use super::snapshot::Snapshot;
 use super::table::Table;
 use super::view::{Mode, PAGES, Page, View};
-use crate::commands::admin::{printable::printable, units};
+use crate::commands::admin::units;
+use crate::printable::printable;
 
 const HELP: &str = "\
 g o, g t, g g, g n    overview, topics, groups, nodes

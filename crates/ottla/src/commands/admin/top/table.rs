@@ -9,7 +9,7 @@ use ratatui::text::Line;
 use ratatui::widgets::{self, Row};
 
 use super::view::View;
-use crate::commands::admin::printable::printable;
+use crate::printable::printable;
 
 /// A column's title, and what is in it.
 #[derive(Clone, Copy)]

@@ -1,0 +1,212 @@
+//! Makes sure that a security setting is applied or rejected, and never ignored without a word.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::ensure;
+use broker::config::SecurityProtocol;
+use metadata::configs::{listener_prefix, node_default};
+use security::sasl::Mechanism;
+
+const LISTENER_PREFIX: &str = "listener.name.";
+const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+
+/// Keys that name a Java class which decides who a client is, with those of Kafka's own classes that Ottla behaves like.
+const PLUGINS: [(&str, &[&str]); 4] = [
+    ("principal.builder.class", &["DefaultKafkaPrincipalBuilder"]),
+    (
+        "sasl.server.callback.handler.class",
+        &[
+            "PlainServerCallbackHandler",
+            "ScramServerCallbackHandler",
+            "OAuthBearerValidatorCallbackHandler",
+        ],
+    ),
+    (
+        "sasl.oauthbearer.jwt.validator.class",
+        &["DefaultJwtValidator", "BrokerJwtValidator"],
+    ),
+    ("ssl.engine.factory.class", &["DefaultSslEngineFactory"]),
+];
+
+type Values = BTreeMap<String, String>;
+
+/// Rejects a plugin that Ottla cannot load. Without it, clients would be authenticated by other rules than the operator's.
+pub(super) fn reject_plugins(values: &Values) -> anyhow::Result<()> {
+    for (key, class) in values {
+        let class = class.trim();
+        if let Some((_, built_in)) = PLUGINS.iter().find(|(plugin, _)| key.ends_with(plugin)) {
+            let name = class
+                .strip_prefix("org.apache.kafka.")
+                .and_then(|rest| rest.rsplit('.').next());
+            ensure!(
+                class.is_empty() || name.is_some_and(|name| built_in.contains(&name)),
+                "{key}={class}: Ottla cannot load Java plugins. Remove the key, and use the built-in logins and \
+                 ssl.principal.mapping.rules (docs/security.md)"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// The names that begin the items of a list such as `A://host:1,B://host:2` or `A:SSL,B:SSL`, in upper case.
+fn names_in(values: &Values, key: &str) -> BTreeSet<String> {
+    let list = values
+        .get(key)
+        .map(String::as_str)
+        .or_else(|| node_default(key))
+        .unwrap_or_default();
+    let names = list
+        .split(',')
+        .filter_map(|item| item.split(':').next())
+        .map(str::trim);
+    names
+        .filter(|name| !name.is_empty())
+        .map(str::to_ascii_uppercase)
+        .collect()
+}
+
+/// The key as it is read, if it belongs to a listener and is spelled differently. A variable of the environment cannot tell `.`,
+/// `-` and `_` apart, so `LISTENER_NAME_OUT_PLAIN_…` may be listener `OUT_PLAIN`, or mechanism PLAIN of listener `OUT`.
+fn respelled(key: &str, listeners: &BTreeSet<String>) -> Option<String> {
+    let loose = |text: &str| text.replace(['.', '-'], "_").to_ascii_lowercase();
+    // The longest name first, for listeners such as `SASL` and `SASL_SSL`.
+    let prefixes = listeners.iter().map(|name| listener_prefix(name));
+    let prefix = prefixes
+        .filter(|prefix| loose(key).starts_with(&loose(prefix)))
+        .max_by_key(String::len)?;
+    let rest = key.get(prefix.len()..)?;
+    let mechanisms = Mechanism::ALL.map(|mechanism| format!("{}.", mechanism.name().to_ascii_lowercase()));
+    let mechanism = mechanisms
+        .into_iter()
+        .find(|mechanism| loose(rest).starts_with(&loose(mechanism)));
+    let prefix = prefix + &mechanism.unwrap_or_default();
+    // Otherwise the key is for another listener whose name merely begins like this one's.
+    key.get(..prefix.len())?
+        .ends_with('.')
+        .then(|| format!("{prefix}{}", &key[prefix.len()..]))
+}
+
+/// Gives each listener's keys the spelling under which they are read. Returns the keys that belong to no listener.
+pub(super) fn match_listener_keys(values: &mut Values, overrides: &Values) -> Vec<String> {
+    let lists = [
+        "listeners",
+        "controller.listener.names",
+        "inter.broker.listener.name",
+        PROTOCOL_MAP,
+    ];
+    let mut listeners: BTreeSet<String> = lists.iter().flat_map(|key| names_in(values, key)).collect();
+    listeners.insert("INTERNAL".to_owned());
+    let keys: Vec<String> = values
+        .keys()
+        .filter(|key| key.starts_with(LISTENER_PREFIX))
+        .cloned()
+        .collect();
+    let mut unmatched = Vec::new();
+    for key in keys {
+        match respelled(&key, &listeners) {
+            Some(read_as) if read_as != key => {
+                let value = values.remove(&key).filter(|_| !overrides.contains_key(&read_as));
+                values.extend(value.map(|value| (read_as, value)));
+            }
+            Some(_) => {}
+            None => unmatched.push(key),
+        }
+    }
+    unmatched
+}
+
+/// Rejects a listener that would be PLAINTEXT only because the protocol map misses it, on a node that is meant to be protected.
+pub(super) fn reject_unmapped_listeners(values: &Values) -> anyhow::Result<()> {
+    let (mapped, listeners) = (names_in(values, PROTOCOL_MAP), names_in(values, "listeners"));
+    let mut internal = names_in(values, "controller.listener.names");
+    internal.extend(names_in(values, "inter.broker.listener.name"));
+    internal.insert("INTERNAL".to_owned());
+    // A protected entry for a client listener that does not exist is probably the missing one, misspelt.
+    let entries = values
+        .get(PROTOCOL_MAP)
+        .into_iter()
+        .flat_map(|map| map.split(','));
+    let has_spare_entry = entries
+        .filter_map(|entry| entry.split_once(':'))
+        .any(|(name, protocol)| {
+            let name = name.trim().to_ascii_uppercase();
+            let is_spare = !listeners.contains(&name)
+                && !internal.contains(&name)
+                && SecurityProtocol::from_name(&name).is_none();
+            is_spare && !protocol.trim().eq_ignore_ascii_case("PLAINTEXT")
+        });
+    let protects_nodes = values
+        .get("security.inter.broker.protocol")
+        .is_some_and(|protocol| protocol.trim() != "PLAINTEXT");
+    for name in listeners
+        .difference(&mapped)
+        .filter(|name| SecurityProtocol::from_name(name).is_none())
+    {
+        let prefix = listener_prefix(name);
+        let mut own = values.keys().filter_map(|key| key.strip_prefix(&prefix));
+        let has_own_keys = own.any(|key| key.contains("ssl.") || key.contains("sasl."));
+        let is_suspect = if internal.contains(name) {
+            has_own_keys && !protects_nodes
+        } else {
+            has_own_keys || has_spare_entry
+        };
+        ensure!(
+            !is_suspect,
+            "listener {name} is missing from {PROTOCOL_MAP}, and would be unprotected. Add {name}:SSL, {name}:SASL_SSL, \
+             {name}:SASL_PLAINTEXT or {name}:PLAINTEXT"
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn values(pairs: &[(&str, &str)]) -> Values {
+        pairs
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+            .collect()
+    }
+
+    #[test]
+    fn only_plugins_that_ottla_behaves_like_are_accepted() {
+        let handler = "listener.name.out.oauthbearer.sasl.server.callback.handler.class";
+        let kafkas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
+        assert!(reject_plugins(&values(&[(handler, kafkas), ("principal.builder.class", "")])).is_ok());
+        for key in [handler, "principal.builder.class"] {
+            let error = reject_plugins(&values(&[(key, "com.example.Ldap")])).unwrap_err();
+            assert!(error.to_string().contains(key), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_listener_key_is_read_however_the_environment_spelled_it() {
+        let mut values = values(&[
+            ("listeners", "OUT://:1,my-app://:2,IN_PLAIN://:3"),
+            ("listener.name.out_plain.connections.max.reauth.ms", "1"),
+            ("listener.name.my_app.ssl.client.auth", "2"),
+            ("listener.name.in.plain.sasl.jaas.config", "3"),
+            ("listener.name.OUT.ssl.client.auth", "4"),
+            ("listener.name.out_2.ssl.client.auth", "5"),
+        ]);
+        let unmatched = match_listener_keys(&mut values, &Values::new());
+        assert_eq!(unmatched, ["listener.name.out_2.ssl.client.auth"]);
+        assert_eq!(values["listener.name.out.plain.connections.max.reauth.ms"], "1");
+        assert_eq!(values["listener.name.my-app.ssl.client.auth"], "2");
+        assert_eq!(values["listener.name.in_plain.sasl.jaas.config"], "3");
+        assert_eq!(values["listener.name.out.ssl.client.auth"], "4");
+    }
+
+    #[test]
+    fn a_slip_in_the_protocol_map_does_not_open_a_listener() {
+        let check =
+            |more| reject_unmapped_listeners(&values(&[("listeners", "EXTERNAL://:1,INTERNAL://:2"), more]));
+        assert!(check((PROTOCOL_MAP, "EXTERNAL:SSL")).is_ok());
+        assert!(check((PROTOCOL_MAP, "INTERNAL:SSL,CONTROLLER:SSL,SSL:SSL")).is_ok());
+        assert!(check((PROTOCOL_MAP, "EXTERN:SSL")).is_err());
+        assert!(check(("listener.name.external.ssl.client.auth", "required")).is_err());
+        assert!(check(("listener.name.internal.ssl.keystore.location", "node.pem")).is_err());
+    }
+}
