@@ -119,13 +119,18 @@ impl ClusterImage {
     /// Whether this image can result from applying further entries to `older`.
     ///
     /// Offsets alone do not decide it: controllers that were restored from a backup write other entries at the same offsets.
-    /// So nothing that only grows may have shrunk. The cost is linear in the number of partitions.
+    /// So the claim at that offset must be the same. An older version does not record claims, so in addition nothing that only
+    /// grows may have shrunk. The cost is linear in the number of partitions.
     pub fn continues(&self, older: &Self) -> bool {
         let Some(position) = MetadataPosition::of(older) else {
             return true;
         };
-        let same_entry =
-            self.offset != older.offset || (self.epoch, self.claim) == (older.epoch, older.claim);
+        let logged = if self.offset == older.offset {
+            Some((self.epoch, self.claim))
+        } else {
+            self.claim_history.at(position.offset)
+        };
+        let same_entry = logged.is_none_or(|logged| logged == (older.epoch, older.claim));
         position.is_in_log_of(self)
             && same_entry
             && self.next_producer_id >= older.next_producer_id
@@ -222,6 +227,26 @@ mod tests {
         ] {
             assert_eq!(at(None, offset).is_in_log_of(&recovered), fits, "{offset}");
         }
+    }
+
+    #[test]
+    fn a_restored_log_differs_in_its_claims_even_after_a_snapshot() {
+        let claimed = |image: &ClusterImage, offset, epoch| {
+            let entry = crate::records::claim_entry(protocol::ClaimId::random());
+            image
+                .apply(Offset(offset), LeaderEpoch(epoch), Some(&entry))
+                .unwrap()
+        };
+        let from_snapshot = |image: ClusterImage| {
+            crate::SnapshotReader::new(&crate::snapshot_entries(&image).0)
+                .unwrap()
+                .finish()
+        };
+        let backup = claimed(&ClusterImage::default(), 1, 1);
+        let applied = claimed(&backup, 2, 2);
+        let restored = from_snapshot(claimed(&claimed(&backup, 2, 2), 9, 5));
+        assert!(restored.continues(&backup) && !restored.continues(&applied));
+        assert!(from_snapshot(claimed(&applied, 9, 5)).continues(&applied));
     }
 
     #[test]

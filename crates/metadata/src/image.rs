@@ -219,6 +219,8 @@ pub struct ClusterImage {
     pub claim: ClaimId,
     /// `MetadataEntry.sequence` of the claim's last entry that had an effect; 0 while its entries have none.
     pub claim_sequence: u64,
+    /// The recent values of `epoch` and `claim`.
+    pub(crate) claim_history: crate::claim_history::ClaimHistory,
     /// The cluster's identity, once it is recorded.
     pub cluster_id: Option<ClusterId>,
     /// The log's lineage; `None` in a log that has not reached `metadata.version` 2.

@@ -166,6 +166,7 @@ impl ClusterImage {
         let next = &mut folded.image;
         next.offset = Some(offset);
         next.epoch = epoch;
+        next.claim_history.record(offset, (epoch, next.claim));
         let Some(entry) = entry else {
             return Ok(folded);
         };
@@ -177,6 +178,7 @@ impl ClusterImage {
                 return Err(damaged("a claim is made with the id of all zeroes".to_owned()));
             }
             next.claim = claim;
+            next.claim_history.record(offset, (epoch, claim));
             // The controller that began this transaction can no longer end it.
             next.pending = None;
         } else if claim != next.claim || !next.is_followed_by(entry.sequence) {

@@ -11,6 +11,7 @@
 
 pub mod access;
 mod assignment_origin;
+mod claim_history;
 pub mod configs;
 mod deleted_topics;
 pub mod delta;
@@ -33,7 +34,7 @@ pub use image::{
 pub use image_apply::{ApplyError, Folded};
 pub use leader_counts::LeaderCounts;
 pub use records::METADATA_FORMAT_VERSION;
-pub use recovered_image::{RecoveredImageError, recovered_image};
+pub use recovered_image::{RecoveredImageError, recovered_image, with_epochs_of};
 pub use replica_counts::ReplicaCounts;
 pub use snapshot::{
     SNAPSHOT_FORMAT_VERSION, SnapshotError, SnapshotReader, snapshot_chunks, snapshot_entries,

@@ -1,8 +1,10 @@
 //! The image with which a recovered quorum begins.
 //!
-//! Lost entries may have used any later epoch or producer id, so all of them continue far ahead. A part of the jump comes from
-//! the recovery's random start offset. Otherwise two recoveries of the same image would use the same leader epochs for different
-//! records, and replicas could not find where their logs diverge.
+//! Lost entries may have used any later epoch or producer id, so all of them continue far ahead. Two recoveries of the same image
+//! must not use the same ones either, or replicas could not find where their logs diverge. So epochs also advance by one for each
+//! second that has passed, which puts a later recovery ahead of an earlier one that it has never seen.
+
+use std::sync::Arc;
 
 use protocol::LeaderEpoch;
 use protocol::grpc::v1::MetadataRecord;
@@ -12,12 +14,14 @@ use crate::{ClusterImage, Recovery, SnapshotError, SnapshotReader, snapshot_entr
 
 /// More changes than a partition can have had in the lost entries.
 const EPOCHS_AHEAD: i32 = 1 << 16;
-/// The bound of the random part. Leader epochs have room for 127 recoveries even if each draws the most.
-const RANDOM_EPOCHS: i64 = 1 << 24;
+/// The time from which seconds are counted for a log's first recovery: 2026-01-01, in milliseconds since 1970.
+const FIRST_TIME_MS: i64 = 1_767_225_600_000;
+/// The most seconds that count, in case a clock is far off.
+const MAX_SECONDS: i64 = 1 << 29;
 /// More producer ids than the lost entries can have allocated.
 const PRODUCER_IDS_AHEAD: i64 = 10_000_000;
-/// The random part for producer ids is so many times larger.
-const PRODUCER_ID_STEP: i64 = 100_000;
+/// The bound of the further producer ids that are skipped, chosen by the recovery's random start offset.
+const RANDOM_PRODUCER_IDS: i64 = 1 << 40;
 
 /// Why an image cannot be continued.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -40,18 +44,41 @@ pub fn recovered_image(
     header.last_offset = recovery.start.get();
     header.last_epoch = epoch.get();
     let mut reader = SnapshotReader::new(&header)?;
-    let random = recovery.start.get().rem_euclid(RANDOM_EPOCHS);
+    let previous_ms = base
+        .recoveries
+        .last()
+        .map_or(FIRST_TIME_MS, |previous| previous.time_ms);
+    let seconds = (recovery.time_ms.saturating_sub(previous_ms) / 1000).clamp(0, MAX_SECONDS);
     for mut entry in entries {
         for record in &mut entry.records {
-            raise_epochs(record, EPOCHS_AHEAD + random as i32)?;
+            raise_epochs(record, EPOCHS_AHEAD + seconds as i32)?;
         }
         reader.entry(&entry)?;
     }
     let mut image = reader.finish();
-    let producer_ids = PRODUCER_IDS_AHEAD + random * PRODUCER_ID_STEP;
+    let producer_ids = PRODUCER_IDS_AHEAD + recovery.start.get().rem_euclid(RANDOM_PRODUCER_IDS);
     image.next_producer_id.0 = image.next_producer_id.get().saturating_add(producer_ids);
     image.recoveries.push(recovery);
+    image.claim_history.record(recovery.start, (epoch, image.claim));
     Ok(image)
+}
+
+/// `base` with every partition's epochs and the next producer id at least as high as in `other`. A recovery starts from this if it
+/// gives up `other`, whose records may still be on a broker that rejoins later.
+pub fn with_epochs_of(mut base: ClusterImage, other: &ClusterImage) -> ClusterImage {
+    base.next_producer_id = base.next_producer_id.max(other.next_producer_id);
+    for theirs in other.topics.values() {
+        let Some(topic) = base.topics.get_mut(&theirs.id) else {
+            continue;
+        };
+        for (index, theirs) in &theirs.partitions {
+            if let Some(partition) = Arc::make_mut(topic).partitions.get_mut(index).map(Arc::make_mut) {
+                partition.leader_epoch = partition.leader_epoch.max(theirs.leader_epoch);
+                partition.partition_epoch = partition.partition_epoch.max(theirs.partition_epoch);
+            }
+        }
+    }
+    base
 }
 
 fn raise_epochs(record: &mut MetadataRecord, by: i32) -> Result<(), RecoveredImageError> {
@@ -96,7 +123,7 @@ mod tests {
         let recovery = Recovery {
             base: Offset(9),
             base_epoch: LeaderEpoch(0),
-            start: Offset(1 << 33),
+            start: Offset(1 << 40),
             time_ms: 1,
         };
         let next = recovered_image(&base, recovery, LeaderEpoch(1 << 21)).expect("there is room");
@@ -117,11 +144,18 @@ mod tests {
 
         let competing = Recovery {
             start: Offset(recovery.start.get() + 5_000),
+            time_ms: FIRST_TIME_MS + 5_000_000,
             ..recovery
         };
         let other = recovered_image(&base, competing, next.epoch).expect("there is room");
         let other_epoch = other.partition(tp).expect("it is there").leader_epoch;
         assert_eq!(other_epoch, LeaderEpoch(4 + EPOCHS_AHEAD + 5_000));
         assert!(other.next_producer_id > next.next_producer_id);
+        let raised = with_epochs_of(base, &other);
+        assert_eq!(
+            raised.partition(tp).expect("it is there").leader_epoch,
+            other_epoch
+        );
+        assert_eq!(raised.next_producer_id, other.next_producer_id);
     }
 }

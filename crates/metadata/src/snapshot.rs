@@ -11,6 +11,7 @@ use protocol::{
 
 use crate::{
     ApplyError, AssignmentOrigin, ClusterImage, DeletedTopics, access,
+    claim_history::ClaimHistory,
     image_apply::{self, Source, Unreadable},
     records,
 };
@@ -54,6 +55,7 @@ pub fn snapshot_entries(
         last_epoch: image.epoch.get(),
         claim_id: image.claim.to_vec().into(),
         claim_sequence: image.claim_sequence,
+        claim_changes: image.claim_history.encode(),
         deleted_topics: image.deleted_topics.encode().into(),
         recoveries: image.recoveries.iter().map(Into::into).collect(),
     };
@@ -201,8 +203,11 @@ impl SnapshotReader {
         };
         let deleted_topics = DeletedTopics::decode(&header.deleted_topics)
             .ok_or_else(|| SnapshotError::Damaged("its list of deleted topics is cut off".to_owned()))?;
+        let claim_history = ClaimHistory::decode(&header.claim_changes)
+            .ok_or_else(|| SnapshotError::Damaged("an earlier claim is not an id".to_owned()))?;
         Ok(Self {
             image: ClusterImage {
+                claim_history,
                 deleted_topics,
                 recoveries: header.recoveries.iter().map(Into::into).collect(),
                 epoch: LeaderEpoch(header.last_epoch),

@@ -289,3 +289,26 @@ fn of_two_recoveries_one_becomes_active_and_a_later_one_replaces_it() {
         cluster.assert_records(topic);
     }
 }
+
+#[test]
+fn a_running_minority_is_no_obstacle_and_its_metadata_is_read() {
+    let mut cluster = Cluster::new(&[1], &CONTROLLERS);
+    cluster.create_with_records("orders");
+    // A follower is left, which keeps naming the lost leader.
+    let status = cluster.run("quorum status");
+    let follower = status.lines().find(|line| line.contains("follower")).unwrap();
+    let follower: i32 = follower.split_whitespace().next().unwrap().parse().unwrap();
+    let lost: Vec<i32> = CONTROLLERS.into_iter().filter(|&id| id != follower).collect();
+    cluster.kill(&lost);
+    cluster.wipe(&lost);
+
+    let report = cluster.recover(lost[0], &[]);
+    assert!(
+        report.contains(&format!("controller {follower}: metadata up to")),
+        "{report}"
+    );
+    cluster.start(&lost[..1]);
+    cluster.wait_for_log(follower, "the quorum was recovered");
+    cluster.create_with_records("later");
+    cluster.assert_records("orders");
+}

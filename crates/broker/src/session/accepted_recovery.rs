@@ -7,9 +7,12 @@
 //!
 //! It works like a vote in Raft. A broker gives it to one recovery, and to another only if that one knows the first. From then
 //! on the broker rejects the quorums that the recovery replaces.
+//!
+//! The file is blank while there is no vote. It is overwritten in place, so that a broker with a full disk can accept too.
 
-use std::io;
-use std::path::PathBuf;
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
 
 use metadata::ClusterImage;
 use parking_lot::Mutex;
@@ -17,6 +20,7 @@ use protocol::Offset;
 
 const FILE: &str = "accepted-recovery";
 const PREFIX: &str = "version=1\nstart.offsets=";
+const FILE_BYTES: usize = 4096;
 
 /// The files of all log directories.
 #[derive(Debug, Default)]
@@ -35,7 +39,7 @@ struct Vote {
 
 impl Vote {
     fn parse(text: &str) -> Option<Self> {
-        let offsets = text.strip_prefix(PREFIX)?.trim_end().split(',');
+        let offsets = text.strip_prefix(PREFIX)?.lines().next()?.split(',');
         let mut offsets = offsets.map(|offset| offset.parse().ok().map(Offset));
         Some(Self {
             recovery: offsets.next()??,
@@ -93,13 +97,20 @@ impl AcceptedRecovery {
             .collect();
         let text = format!("{PREFIX}{}\n", offsets.join(","));
         // One directory is enough: a failed disk must not block the recovery.
-        let written = self
-            .files
-            .iter()
-            .map(|file| storage::write_atomically(file, text.as_bytes()));
+        let written = self.files.iter().map(|file| overwrite(file, &text));
         written.reduce(Result::or).unwrap_or(Ok(()))?;
         *self.vote.lock() = Some(Vote { recovery, replaces });
         Ok(true)
+    }
+
+    /// Creates the files that are missing, while there is space. Blocking.
+    pub(super) fn reserve_space(&self) {
+        let _writing = self.writing.lock();
+        for file in self.files.iter().filter(|file| !file.exists()) {
+            if let Err(error) = overwrite(file, "") {
+                tracing::debug!(file = %file.display(), %error, "the file could not be created; retrying");
+            }
+        }
     }
 
     /// Removes the vote once the broker has durably applied `image` of a recovered quorum, which binds it from then on. Blocking.
@@ -107,12 +118,20 @@ impl AcceptedRecovery {
         let _writing = self.writing.lock();
         if self.get().is_some() && !self.replaces(image) {
             for file in &self.files {
-                if let Err(error) = storage::remove_durably(file) {
-                    tracing::warn!(file = %file.display(), %error, "the file could not be removed");
+                if let Err(error) = overwrite(file, "") {
+                    tracing::warn!(file = %file.display(), %error, "the file could not be cleared");
                 }
             }
             *self.vote.lock() = None;
         }
+    }
+}
+
+fn overwrite(path: &Path, text: &str) -> io::Result<()> {
+    let padded = format!("{text:\n<FILE_BYTES$}");
+    match OpenOptions::new().write(true).open(path) {
+        Ok(mut file) => file.write_all(padded.as_bytes()).and_then(|()| file.sync_data()),
+        Err(_) => storage::write_atomically(path, padded.as_bytes()),
     }
 }
 
@@ -141,7 +160,11 @@ mod tests {
     fn competing_and_replaced_quorums_are_rejected_after_a_restart_too() {
         let dir = tempfile::tempdir().unwrap();
         let restarted = || AcceptedRecovery::read(&[dir.path().to_owned()]);
+        restarted().reserve_space();
+        let inode = || std::os::unix::fs::MetadataExt::ino(&dir.path().join(FILE).metadata().unwrap());
+        let reserved = inode();
         assert!(restarted().accept(FIRST, vec![]).unwrap());
+        assert_eq!(inode(), reserved, "a full disk has no room for another file");
         assert!(!restarted().accept(SECOND, vec![]).unwrap());
         assert!(restarted().accept(FIRST, vec![]).unwrap());
         assert!(restarted().accept(SECOND, vec![FIRST]).unwrap());

@@ -283,7 +283,6 @@ impl<'a> Conversation<'a> {
     }
 
     fn on_entries(&mut self, entries: CommittedEntries) -> Result<Step, SessionEnd> {
-        let stored = self.memory.store.image().filter(|_| !self.memory.is_trusted);
         for committed in entries.entries {
             let offset = Offset(committed.offset);
             let expected = self.memory.image.offset.map_or(Offset::ZERO, Offset::next);
@@ -303,13 +302,6 @@ impl<'a> Conversation<'a> {
             self.memory.image = folded.map_err(|error| SessionEnd::Refused(error.into()))?.image;
             if self.memory.is_trusted {
                 self.memory.store.push_entry(committed);
-            }
-            // A restored quorum can write other entries at the same offset in the same epoch, but not under the same claim.
-            if let Some(stored) = stored.as_ref().filter(|stored| stored.offset == Some(offset))
-                && stored.claim != self.memory.image.claim
-                && let Some(known) = MetadataPosition::of(stored)
-            {
-                return Err(self.rejection(OTHER_ENTRY.to_owned(), known));
             }
         }
         self.image_step()

@@ -252,6 +252,7 @@ impl MetadataStore {
 
     /// Updates the `last-metadata` files, and retries directories that missed an image. Blocking.
     pub fn checkpoint(&self) {
+        self.accepted.reserve_space();
         for directory in &self.directories {
             let image = {
                 let state = self.state.lock();

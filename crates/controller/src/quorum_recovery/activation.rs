@@ -53,6 +53,12 @@ pub enum ActivationBlocked {
         list("broker", .0)
     )]
     WaitingForBrokers(Vec<BrokerId>),
+    /// A broker answers probes, and the request to accept failed.
+    #[error(
+        "broker {0} could not accept the recovery ({1}); retrying. Repair it, or stop it and this controller and run \
+         `ottla quorum recover` again"
+    )]
+    AcceptFailed(BrokerId, String),
     /// A node runs and does not answer, and the brokers that do are a minority.
     #[error(
         "the recovery waits for node {0}, which takes connections and does not respond. Resume or stop that node"

@@ -118,6 +118,7 @@ impl Activator {
         let brokers: BTreeMap<BrokerId, NodeState> = brokers.into_iter().collect();
         let start = image.offset.unwrap_or_default();
         let mut accepted = BTreeSet::new();
+        let mut failure = None;
         // One after the other: of two recoveries that start together, the first broker stops one before it splits the rest.
         for broker in pending.brokers_to_ask(image, &brokers, &controllers)? {
             let replaces = pending.replaces.iter().copied();
@@ -129,12 +130,17 @@ impl Activator {
                 Ok(false) => return Err(ActivationBlocked::OtherRecovery(broker)),
                 // An older version cannot accept. Its metadata was checked, which is all that it allows.
                 Err(status) if status.code() != Code::Unimplemented => {
-                    tracing::warn!(%broker, reason = status.message(), "a broker did not accept the recovery; retrying");
+                    failure = Some(ActivationBlocked::AcceptFailed(
+                        broker,
+                        status.message().to_owned(),
+                    ));
                 }
                 _ => drop(accepted.insert(broker)),
             }
         }
-        pending.check_accepted(&accepted)
+        pending
+            .check_accepted(&accepted)
+            .map_err(|waiting| failure.unwrap_or(waiting))
     }
 
     async fn probe_all(&self, nodes: Vec<(BrokerId, String)>) -> Vec<(BrokerId, NodeState)> {

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use metadata::{ClusterImage, MetadataPosition};
+use metadata::{ClusterImage, MetadataPosition, with_epochs_of};
 use protocol::hello::LocalNode;
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use storage::meta_properties::{self, MetaProperties, MetaPropertiesError};
@@ -211,6 +211,10 @@ impl Survivor {
         let directory_id = format(&log_dir, self.properties, node_id, plan.cluster_id)?;
         let images: Vec<Arc<ClusterImage>> = survey.images().cloned().collect();
         let applied = survey.answered().filter_map(|(_, applied)| applied.position);
+        let abandoned = images.iter().filter(|image| !plan.base.image.continues(image));
+        let base = abandoned.fold((*plan.base.image).clone(), |base, image| {
+            with_epochs_of(base, image)
+        });
         let new = NewLog {
             node_id,
             directory_id,
@@ -223,7 +227,7 @@ impl Survivor {
                 .flat_map(|image| image.recoveries.iter().copied())
                 .collect(),
             pending: PendingRecovery::new(survey, node_id, &plan.base.image, plan.excluded),
-            base: plan.base.image,
+            base: Arc::new(base),
         };
         let kept = new.write(&log_dir, self.log).await?;
         removal::remember(&log_dir, None).map_err(RecoveryError::from)?;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use metadata::ClusterImage;
-use protocol::{BrokerId, ClaimId, LeaderEpoch, Offset};
+use protocol::{BrokerId, LeaderEpoch, Offset};
 
 /// The node whose metadata is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,20 +35,9 @@ pub struct ControllerMetadata {
     pub id: BrokerId,
     /// The result of its whole log.
     pub image: Arc<ClusterImage>,
-    /// The epoch and claim in effect from each offset on, as far back as its log reaches. Empty if the log was not read.
-    pub claims: BTreeMap<Offset, (LeaderEpoch, ClaimId)>,
 }
 
 impl ControllerMetadata {
-    /// Whether this log contains everything in `applied`.
-    pub fn continues(&self, applied: &ClusterImage) -> bool {
-        let logged = applied
-            .offset
-            .and_then(|offset| self.claims.range(..=offset).next_back());
-        logged.is_none_or(|(_, logged)| *logged == (applied.epoch, applied.claim))
-            && self.image.continues(applied)
-    }
-
     /// Raft's order of logs. A recovery that was never active has added nothing, and counts as the entry that it was made from.
     fn rank(&self) -> (LeaderEpoch, Option<Offset>) {
         let mut rank = (self.image.epoch, self.image.offset);
@@ -111,7 +100,9 @@ pub fn select_base(
     let broker = newest_broker(brokers, from_broker)?;
     let controller = controllers
         .iter()
-        .filter(|log| log.image.offset.is_some() && broker.is_none_or(|(_, applied)| log.continues(applied)))
+        .filter(|log| {
+            log.image.offset.is_some() && broker.is_none_or(|(_, applied)| log.image.continues(applied))
+        })
         .max_by_key(|log| log.rank());
     let controller = controller.map(|log| (Source::Controller(log.id), &log.image));
     let (source, image) = controller
@@ -150,7 +141,6 @@ mod tests {
         ControllerMetadata {
             id: BrokerId(id),
             image: Arc::new(image),
-            claims: BTreeMap::new(),
         }
     }
 
@@ -181,10 +171,9 @@ mod tests {
         let brokers = [at(3, 40), at(4, 50)];
         assert_eq!(select(&brokers, &[log(101, at(9, 45))], None), BROKER_2);
 
-        let mut grown = log(101, at(4, 70));
-        grown
-            .claims
-            .insert(Offset(42), (LeaderEpoch(4), ClaimId::random()));
+        let claim = metadata::records::claim_entry(protocol::ClaimId::random());
+        let claimed = at(3, 40).apply(Offset(42), LeaderEpoch(4), Some(&claim)).unwrap();
+        let grown = log(101, claimed.apply(Offset(70), LeaderEpoch(4), None).unwrap());
         assert_eq!(select(&brokers, &[grown], None), BROKER_2);
 
         let mut reformatted = at(9, 900);

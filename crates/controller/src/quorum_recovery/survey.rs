@@ -74,7 +74,7 @@ pub struct RunningController {
     /// Its committed metadata; `None` if it did not serve it, as older versions do not.
     pub image: Option<Arc<ClusterImage>>,
     standing: QuorumStanding,
-    has_leader: bool,
+    leads: bool,
 }
 
 /// What the nodes of the cluster have.
@@ -220,7 +220,10 @@ impl Survey {
             let reply = peers.probe(Some(id), &address, PROBE_TIMEOUT).await.ok()?;
             let running = RunningController {
                 standing: reply.quorum.filter(|standing| standing.has_log)?,
-                has_leader: reply.active_controller.is_some(),
+                // A follower keeps naming a leader that is gone.
+                leads: reply
+                    .active_controller
+                    .is_some_and(|active| active.node_id == id.get()),
                 image: peers.read_image(id, &address).await.ok(),
                 address,
             };
@@ -268,7 +271,6 @@ impl Survey {
             Some(ControllerMetadata {
                 id: *id,
                 image: running.image.clone()?,
-                claims: BTreeMap::new(),
             })
         });
         running.chain(self.logs.iter().cloned()).collect()
@@ -287,7 +289,7 @@ impl Survey {
         let is_usable = |running: &RunningController| {
             let voters = &running.standing.voters;
             let left = voters.iter().filter(|voter| has_log(BrokerId(voter.node_id)));
-            let can_elect = running.has_leader || left.count() > voters.len() / 2;
+            let can_elect = running.leads || left.count() > voters.len() / 2;
             let is_followed = running
                 .image
                 .as_deref()

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use metadata::{ClusterImage, MetadataPosition, RecoveredImageError, Recovery, recovered_image};
 use openraft::RaftLogReader;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
-use protocol::{BrokerId, ClaimId, DirectoryId, LeaderEpoch, Offset};
+use protocol::{BrokerId, DirectoryId};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
@@ -56,7 +56,6 @@ pub(crate) struct StoppedLog {
     term: u64,
     members: BTreeMap<BrokerId, Voter>,
     image: Arc<ClusterImage>,
-    claims: BTreeMap<Offset, (LeaderEpoch, ClaimId)>,
 }
 
 impl StoppedLog {
@@ -74,20 +73,8 @@ impl StoppedLog {
         let next = machine.last_applied().map_or(0, |id| id.index + 1);
         let end = last.map_or(0, |id| id.index + 1);
         let images = machine.watch();
-        let mut claims = BTreeMap::new();
-        let mut note_claim = || {
-            let image = images.borrow();
-            let claim = (image.epoch, image.claim);
-            if let Some(offset) = image.offset
-                && claims.last_key_value().is_none_or(|(_, last)| *last != claim)
-            {
-                claims.insert(offset, claim);
-            }
-        };
-        note_claim();
         for entry in store.read(next, end, usize::MAX).await? {
             machine.apply_entry(&entry)?;
-            note_claim();
         }
         let (_, members) = machine.applied_state().await?;
         let vote = store.read_vote().await?;
@@ -99,7 +86,6 @@ impl StoppedLog {
                 .map(|(id, voter)| (voter.node_id(*id), voter.clone()))
                 .collect(),
             image,
-            claims,
             store,
         }))
     }
@@ -116,7 +102,6 @@ impl StoppedLog {
         ControllerMetadata {
             id,
             image: Arc::clone(&self.image),
-            claims: self.claims.clone(),
         }
     }
 
@@ -246,6 +231,8 @@ fn free_name(log_dir: &Path) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use protocol::{LeaderEpoch, Offset};
+
     use super::*;
 
     #[tokio::test]
