@@ -21,6 +21,10 @@ use crate::world::{Event, World};
 
 /// How long the operator waits before trying again (ms).
 const RETRY: u64 = 700;
+/// The operator's wall clock when a run begins. A recovery raises leader epochs by the seconds that have passed.
+const WALL_CLOCK_START_MS: i64 = 1_800_000_000_000;
+/// Runs compress time: what an operator does in a virtual second takes a real minute.
+const OPERATOR_SLOWDOWN: i64 = 60;
 
 /// The course of one loss of the quorum.
 #[derive(Clone, Copy, Debug)]
@@ -161,7 +165,7 @@ impl World {
             base: base.offset.unwrap_or_default(),
             base_epoch: base.epoch,
             start: Offset(self.context.random.between(1 << 32, 1 << 33) as i64),
-            time_ms: self.context.now as i64,
+            time_ms: WALL_CLOCK_START_MS + self.context.now as i64 * OPERATOR_SLOWDOWN,
         };
         let mut image = recovered_image(&base, recovery, self.term.next()).expect("the epochs have room");
         // The product skips that many offsets to get past those that it does not know of. Here all are known, and they
@@ -196,8 +200,8 @@ impl World {
         self.after(delay, Event::QuorumLoss(QuorumLoss::Activate { survivor }));
     }
 
-    /// Whether a silent broker has followed an unrelated recovery that drew higher leader epochs. If that broker is
-    /// overridden and then elected, its log rejects appends. The product does not prevent this, so the run avoids it.
+    /// Whether a silent broker has followed an unrelated recovery with higher leader epochs. If that broker is
+    /// overridden and then elected, its log rejects appends. The product relies on the clock to prevent this.
     fn lowers_leader_epochs(&self, image: &ClusterImage) -> bool {
         let mut logs = self
             .brokers
