@@ -70,6 +70,10 @@ pub enum FetchRefused {
     /// The follower's log starts later than the leader's. The follower retries after the leader has applied retention.
     #[error("the leader is checking whether the records below the follower's log start have expired")]
     RetentionPending,
+    /// The follower is in the ELR, and its log starts later than the leader's. It must leave the ELR before it is
+    /// copied again, because it could otherwise be elected while it is empty.
+    #[error("the follower is in the ELR but lacks the start of the leader's log")]
+    IncompleteLog,
 }
 
 impl FetchRefused {
@@ -79,6 +83,7 @@ impl FetchRefused {
             Self::Role(role) => role.code(),
             Self::NotReplica(_) => ErrorCode::NotLeaderOrFollower,
             Self::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
+            Self::IncompleteLog => ErrorCode::IneligibleReplica,
             Self::RetentionPending => ErrorCode::OffsetNotAvailable,
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         }

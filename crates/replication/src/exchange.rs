@@ -81,6 +81,8 @@ pub struct FollowerCondition {
     /// It fetches again when only its log start has moved. Brokers of the first release do not, so nobody waits
     /// for what they delete.
     pub tells_log_start: bool,
+    /// It leaves the ELR on [`crate::FetchRefused::IncompleteLog`]. Brokers of older releases would retry forever.
+    pub can_leave_elr: bool,
 }
 
 /// Where a leader stands, as of one moment.

@@ -77,9 +77,6 @@ pub struct Effects {
     /// The confirmed ISR has just become too small for `acks=all`: whoever waits for the high
     /// watermark would wait for as long as that lasts.
     pub fell_under_min_isr: bool,
-    /// The leader is to move its log start here. An eligible replica has deleted the records below under an
-    /// earlier leader, and cannot join the ISR before this one has deleted them too.
-    pub advance_log_start: Option<Offset>,
     /// The leader's [`PartitionState::removal_bounds`] have changed: its followers need them.
     pub removal_bounds_changed: bool,
 }
@@ -264,9 +261,6 @@ impl PartitionState {
         if matches!(verdict, FetchVerdict::Continue { .. }) {
             // Before the high watermark moves: a member that joins obeys the one it has reached.
             effects.propose_isr = leader.propose_expand(from, high_watermark, facts);
-            let log_start = fetch.position.log_start;
-            effects.advance_log_start =
-                (log_start > facts.log.start && leader.is_in_elr(from)).then_some(log_start);
             self.advance(facts, &mut effects);
         }
         Ok((verdict, effects))

@@ -191,9 +191,6 @@ impl Broker {
         if let Some(change) = effects.propose_isr {
             process.propose(self.id, tp, change, context);
         }
-        if let Some(start) = effects.advance_log_start {
-            self.advance_log_start(tp, start);
-        }
     }
 
     /// Begins a flush where something is not durable and none is under way.

@@ -62,6 +62,11 @@ impl LeaderView for Leader<'_> {
                 }
             }
         });
+        if verdict == Err(FetchRefused::IncompleteLog.code()) {
+            // Only retention moves a log start here, so the leader's own retention check finds the records expired.
+            broker.advance_log_start(tp, fetch.position.log_start);
+            return Err(FetchRefused::RetentionPending.code());
+        }
         verdict
     }
 
@@ -71,6 +76,7 @@ impl LeaderView for Leader<'_> {
         let condition = FollowerCondition {
             lacks_room,
             tells_log_start: true,
+            can_leave_elr: true,
         };
         broker.event(tp, context, |state, _, facts| {
             state.on_follower_condition(self.follower, epoch, condition, facts)
@@ -473,6 +479,7 @@ impl Broker {
                 log.end().min(end_offset).min(own_end)
             }
             Mend::Restart { log_start } => log_start,
+            Mend::LeaveElr => unreachable!("the leader's retention check always succeeds"),
         };
         context.checker.counts.truncations += u64::from(target < log.end());
         if (now.log_start..=now.log_end).contains(&target) {

@@ -110,6 +110,7 @@ impl Talk {
                 hello: Some(hello),
                 broker_epoch,
                 tells_log_start: false,
+                can_leave_elr: false,
                 catching_up: false,
             }),
             fetches: vec![PartitionFetch {
@@ -199,6 +200,7 @@ fn nodes_of_another_cluster() {
                 hello: Some(hello.clone()),
                 broker_epoch: talk.broker_epoch(),
                 tells_log_start: false,
+                can_leave_elr: false,
                 catching_up: false,
             }),
             ..FollowerMessage::default()

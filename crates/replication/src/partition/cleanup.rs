@@ -4,17 +4,7 @@ use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{CleanupBounds, CompactionProgress, RemovalBounds};
 
 use super::{After, Partition};
-use crate::{Effects, Role};
-
-/// Why a leader moves its log start to a follower's.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum LogStartChange {
-    /// An earlier leader has deleted the records: see [`Effects::advance_log_start`].
-    Deleted(Offset),
-    /// The follower may have applied retention first, as older releases do. If the records have expired here too,
-    /// deleting them spares the follower a full copy.
-    IfExpired(Offset),
-}
+use crate::{Effects, LeaderState, Role};
 
 impl Partition {
     /// How far retention and compaction may go; `None` if the storage has failed.
@@ -39,6 +29,10 @@ impl Partition {
             CleanupBounds {
                 high_watermark: core.state.high_watermark().max(view.start),
                 delete_below: core.state.retention_limit(view),
+                follower_lacks_room: core
+                    .state
+                    .leader()
+                    .is_ok_and(LeaderState::has_follower_without_room),
                 removal: core.state.removal_bounds(),
             }
         };
@@ -63,18 +57,19 @@ impl Partition {
         }
     }
 
-    /// Queues a change of the log start, which is made only if this replica still leads in `epoch`.
-    pub(super) fn change_log_start(&self, epoch: LeaderEpoch, change: LogStartChange) {
+    /// Queues the deletion of the records below `offset`, a follower's log start, which spares that follower a full
+    /// copy. Nothing is deleted unless this replica still leads in `epoch` and its own retention settings allow it.
+    pub(super) fn check_retention(&self, epoch: LeaderEpoch, offset: Offset) {
         let partition = self.this();
         // If the queue is full, the follower's next fetch asks again.
         let _ = self.strand.submit(move || {
-            partition.change_log_start_now(epoch, change);
+            partition.check_retention_now(epoch, offset);
             None
         });
     }
 
     /// On the strand.
-    fn change_log_start_now(&self, epoch: LeaderEpoch, change: LogStartChange) {
+    fn check_retention_now(&self, epoch: LeaderEpoch, offset: Offset) {
         let high_watermark = {
             let core = self.core.lock();
             if core.state.check_append(Some(epoch)).is_err() {
@@ -82,14 +77,10 @@ impl Partition {
             }
             core.state.high_watermark()
         };
-        let log = self.log();
-        let changed = match change {
-            LogStartChange::Deleted(offset) => log.advance_log_start(offset),
-            LogStartChange::IfExpired(offset) if offset > high_watermark => Ok(()),
-            LogStartChange::IfExpired(offset) => self.shared.logs.delete_if_expired(&log, offset),
-        };
-        if let Err(error) = changed {
-            tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, ?change, "cannot move the log start");
+        if offset <= high_watermark
+            && let Err(error) = self.shared.logs.delete_if_expired(&self.log(), offset)
+        {
+            tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, %offset, "cannot move the log start");
             self.storage_failed_if_dead();
         }
         let mut after = After {
@@ -98,9 +89,7 @@ impl Partition {
         };
         {
             let mut core = self.core.lock();
-            if let LogStartChange::IfExpired(offset) = change {
-                core.retention_checked = core.retention_checked.max(Some((epoch, offset)));
-            }
+            core.retention_checked = core.retention_checked.max(Some((epoch, offset)));
             core.event(self, &mut after, |_, _| Effects::default());
         }
         self.carry_out(after);

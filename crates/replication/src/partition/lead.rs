@@ -3,7 +3,7 @@
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
 use storage::ReadRequest;
 
-use super::{After, LogEpochs, Partition, cleanup::LogStartChange, judged::CutSince};
+use super::{After, LogEpochs, Partition, judged::CutSince};
 use crate::{
     Effects, FetchRefused, FetchVerdict, FollowerCondition, FollowerFetch, Leading, ReadRefused, ReplicaRead,
     RoleError,
@@ -41,13 +41,12 @@ impl Partition {
         fetch: &FollowerFetch,
     ) -> Result<FetchVerdict, FetchRefused> {
         let mut after = After::default();
-        let (mut verdict, mut change) = (None, None);
+        let mut verdict = None;
         let mut core = self.core.lock();
         core.event(self, &mut after, |state, facts| {
             match state.on_follower_fetch(from, broker_epoch, fetch, &LogEpochs(&self.log.load()), facts) {
                 Ok((answer, effects)) => {
                     verdict = Some(Ok(answer));
-                    change = effects.advance_log_start.map(LogStartChange::Deleted);
                     effects
                 }
                 Err(refused) => {
@@ -58,19 +57,20 @@ impl Partition {
         });
         let mut verdict = verdict.expect("the event sets the verdict");
         let position = fetch.position;
-        if let Ok(FetchVerdict::Diverged { end_offset, .. }) = verdict
-            && end_offset < position.log_start
-            && position.log_start < position.log_end
-            && core.retention_checked < Some((fetch.leader_epoch, position.log_start))
-        {
-            // The follower would discard all of its records.
-            change = Some(LogStartChange::IfExpired(position.log_start));
-            verdict = Err(FetchRefused::RetentionPending);
-        }
+        let discards_log = match verdict {
+            Ok(FetchVerdict::Diverged { end_offset, .. }) => {
+                end_offset < position.log_start && position.log_start < position.log_end
+            }
+            Err(refused) => refused == FetchRefused::IncompleteLog,
+            Ok(FetchVerdict::Continue { .. }) => false,
+        };
+        let checks_retention =
+            discards_log && core.retention_checked < Some((fetch.leader_epoch, position.log_start));
         drop(core);
         self.carry_out(after);
-        if let Some(change) = change {
-            self.change_log_start(fetch.leader_epoch, change);
+        if checks_retention {
+            self.check_retention(fetch.leader_epoch, position.log_start);
+            verdict = Err(FetchRefused::RetentionPending);
         }
         verdict
     }

@@ -49,9 +49,12 @@ impl Partition {
             // Where the queue is full the sender is dropped with the job.
             let _ = self.strand.submit(move || {
                 let mut after = After::default();
-                let appended = partition
-                    .append_sent(leader_epoch, previous, batches, high_watermark, &mut after)
-                    .and_then(|()| partition.follow_log_start(log_start));
+                let mut appended =
+                    partition.append_sent(leader_epoch, previous, batches, high_watermark, &mut after);
+                // A full disk gets room only by following the log start.
+                if matches!(appended, Ok(()) | Err(ReplicaError::Exhausted)) {
+                    appended = appended.and(partition.follow_log_start(log_start));
+                }
                 Some(Box::new(move |blocking| {
                     // First: the stream has nothing to tell its leader before, and wakes once for both.
                     if std::mem::take(&mut after.flush) {
@@ -132,13 +135,18 @@ impl Partition {
     /// committed.
     fn follow_log_start(&self, log_start: Offset) -> Result<(), ReplicaError> {
         let target = log_start.min(self.core.lock().state.high_watermark());
-        if target <= self.log.load().log_start_offset() {
+        let log = self.log();
+        if target <= log.log_start_offset() {
             return Ok(());
         }
-        self.log
-            .load()
-            .advance_log_start(target)
-            .map_err(|error| self.replica_error(&AppendError::Storage(error)))
+        log.advance_log_start(target)
+            .map_err(|error| self.replica_error(&AppendError::Storage(error)))?;
+        let lacks_room = self.core.lock().room.is_lacking() || log.full_disk().is_some();
+        // Frees the active segment too. If that fails, the next retention check tries again.
+        if lacks_room && let Err(error) = log.delete_expired(None, target) {
+            tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, "cannot free the segments below the log start");
+        }
+        Ok(())
     }
 
     /// After a flush.
@@ -249,6 +257,31 @@ impl Partition {
             })
             .await;
         restarted.map_err(|_| ReplicaError::Busy)?
+    }
+
+    /// Takes the replica offline after the leader of `leader_epoch` responded [`crate::FetchRefused::IncompleteLog`].
+    /// The controller then removes it from the ELR, and only after that is it set aside and copied again.
+    pub async fn leave_elr(&self, leader_epoch: LeaderEpoch) -> Result<Position, ReplicaError> {
+        let partition = self.this();
+        let left = self
+            .strand
+            .run(move || {
+                let position = {
+                    let core = partition.core.lock();
+                    core.state.check_follows(leader_epoch)?;
+                    core.position(&partition.log.load())
+                };
+                tracing::warn!(
+                    topic = %partition.topic,
+                    partition = %partition.tp.partition,
+                    log_start = %position.log_start,
+                    "this replica lacks the start of the leader's log: it leaves the ELR and is then copied again"
+                );
+                partition.storage_failed();
+                Ok(position)
+            })
+            .await;
+        left.map_err(|_| ReplicaError::Busy)?
     }
 
     /// On the strand: whether the log ends where the leader has judged it, with the same history before.

@@ -131,7 +131,8 @@ impl LeaderState {
         facts: &Facts<'_>,
     ) -> Result<FetchVerdict, FetchRefused> {
         self.check_epoch(Some(fetch.leader_epoch))?;
-        let is_electable = self.isr.maximal().any(|id| id == from) || self.is_in_elr(from);
+        let is_in_isr = self.isr.maximal().any(|id| id == from);
+        let is_electable = is_in_isr || self.elr.contains(&from);
         let Some(progress) = self.followers.get_mut(&from) else {
             return Err(FetchRefused::NotReplica(from));
         };
@@ -190,6 +191,10 @@ impl LeaderState {
         if position.log_end > facts.log.end {
             return Err(out_of_range);
         }
+        if !is_in_isr && position.log_start > facts.log.start && progress.can_leave_elr() {
+            // Any follower outside the ELR was reset above.
+            return Err(FetchRefused::IncompleteLog);
+        }
         progress.acknowledged(broker_epoch, position, facts.log.end, facts.now);
         Ok(FetchVerdict::Continue {
             next: position.log_end,
@@ -209,9 +214,12 @@ impl LeaderState {
         }
         let progress = self.followers.get_mut(&from)?;
         let durable = progress.durable()?;
+        // An older broker can leave the ELR only by joining. It is electable either way, and keeping it out would
+        // block `acks=all` until it is upgraded.
+        let is_exempt = self.elr.contains(&from) && !progress.can_leave_elr();
         let joins = durable >= high_watermark
             && durable >= self.start
-            && progress.holds(facts.log.start)
+            && (progress.holds(facts.log.start) || is_exempt)
             && !progress.lacks_room()
             && facts.brokers.is_eligible(from)
             && progress.broker_epoch() == facts.brokers.epoch(from);
@@ -386,8 +394,9 @@ impl LeaderState {
         self.followers.values()
     }
 
-    pub(super) fn is_in_elr(&self, id: BrokerId) -> bool {
-        self.elr.contains(&id)
+    /// Whether any assigned follower has reported that it cannot take more records.
+    pub fn has_follower_without_room(&self) -> bool {
+        self.followers().any(FollowerProgress::lacks_room)
     }
 
     pub(super) fn set_compaction(&mut self, from: BrokerId, progress: CompactionProgress) {

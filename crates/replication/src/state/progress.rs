@@ -103,6 +103,11 @@ impl FollowerProgress {
         self.condition.is_some_and(|condition| condition.lacks_room)
     }
 
+    /// See [`FollowerCondition::can_leave_elr`].
+    pub(super) fn can_leave_elr(&self) -> bool {
+        self.condition.is_none_or(|condition| condition.can_leave_elr)
+    }
+
     /// Where the follower's log starts, as far as it is known; `None` where it is of those that do not tell.
     pub(super) fn told_log_start(&self) -> Option<Offset> {
         match self.condition {

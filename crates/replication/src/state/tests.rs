@@ -195,6 +195,15 @@ impl Replica {
 
     /// A fetch of this leader epoch from a follower that holds `start..end`, all of the epoch before.
     fn fetch_holding(&mut self, from: BrokerId, start: i64, end: i64) -> (FetchVerdict, Effects) {
+        self.try_fetch_holding(from, start, end).unwrap()
+    }
+
+    fn try_fetch_holding(
+        &mut self,
+        from: BrokerId,
+        start: i64,
+        end: i64,
+    ) -> Result<(FetchVerdict, Effects), FetchRefused> {
         let fetch = FollowerFetch {
             leader_epoch: LeaderEpoch(5),
             position: Position {
@@ -211,7 +220,6 @@ impl Replica {
         };
         self.state
             .on_follower_fetch(from, epoch_of(from), &fetch, &self.epochs, &facts)
-            .unwrap()
     }
 
     /// A fetch with everything right, durable up to `end`.
@@ -238,6 +246,7 @@ impl Replica {
         let condition = FollowerCondition {
             lacks_room,
             tells_log_start: true,
+            can_leave_elr: true,
         };
         self.state
             .on_follower_condition(from, LeaderEpoch(5), condition, &facts)

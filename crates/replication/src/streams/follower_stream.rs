@@ -375,6 +375,7 @@ impl LaneTask {
                     hello: Some(hello),
                     broker_epoch: epoch.get(),
                     tells_log_start: true,
+                    can_leave_elr: true,
                     catching_up,
                 }),
                 ..Default::default()

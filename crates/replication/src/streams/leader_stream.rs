@@ -80,6 +80,7 @@ impl LeaderService {
             id: BrokerId(node.node_id),
             epoch: BrokerEpoch(hello.broker_epoch),
             tells_log_start: hello.tells_log_start,
+            can_leave_elr: hello.can_leave_elr,
             catching_up: hello.catching_up,
         };
         follower.check(&self.partitions.image())?;
@@ -93,6 +94,7 @@ struct Follower {
     id: BrokerId,
     epoch: BrokerEpoch,
     tells_log_start: bool,
+    can_leave_elr: bool,
     /// What it follows over this stream is not in sync.
     catching_up: bool,
 }
@@ -181,6 +183,7 @@ impl LeaderView for View {
         let condition = FollowerCondition {
             lacks_room,
             tells_log_start: self.follower.tells_log_start,
+            can_leave_elr: self.follower.can_leave_elr,
         };
         self.partitions
             .hear_condition(self.follower.id, partition, leader_epoch, condition);

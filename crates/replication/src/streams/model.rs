@@ -232,6 +232,7 @@ impl Model {
         match work.mend {
             Mend::Truncate { epoch, end_offset } => self.truncate(work, epoch, end_offset),
             Mend::Restart { log_start } => self.restart(work.leader_epoch, log_start),
+            Mend::LeaveElr => unreachable!("the model has no ELR"),
         }
     }
 

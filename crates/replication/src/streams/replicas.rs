@@ -153,6 +153,7 @@ impl FollowerPartitions for ReplicaManager {
                         .await
                 }
                 Mend::Restart { log_start } => replica.restart_at(work.leader_epoch, log_start).await,
+                Mend::LeaveElr => replica.leave_elr(work.leader_epoch).await,
             };
             if let Err(error) = &outcome {
                 tracing::debug!(partition = %work.partition, %error, "log not brought to the leader's history");

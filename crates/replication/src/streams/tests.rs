@@ -325,6 +325,7 @@ fn hello(node: i32, expected: BrokerId, epoch: i64) -> FollowerMessage {
             hello: Some(node),
             broker_epoch: epoch,
             tells_log_start: true,
+            can_leave_elr: true,
             catching_up: false,
         }),
         ..Default::default()

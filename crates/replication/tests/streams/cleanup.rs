@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::batch::{BatchBuilder, Batches};
 use protocol::{Offset, TopicPartition};
-use replication::{Acks, Partition, ProduceAppend};
+use replication::{Acks, FollowerCondition, Partition, ProduceAppend};
 use storage::ReadRequest;
 
 use crate::network::{ALL, Node, THREE, all_in_sync, assert_same, catch_up, start, stop};
@@ -132,8 +132,15 @@ async fn a_replica_gets_back_the_record_that_a_truncated_one_had_superseded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_later_log_start_is_adopted_only_if_it_is_eligible_or_the_records_have_expired() {
-    for (is_eligible, retention_bytes, log_start) in [(false, "-1", 0), (true, "-1", 2), (false, "1", 2)] {
+async fn a_later_log_start_is_adopted_only_if_the_records_have_expired() {
+    for (is_eligible, retention_bytes, log_start) in [
+        (false, "-1", 0),
+        (true, "-1", 0),
+        (false, "1", 2),
+        (true, "1", 2),
+        // More than the follower has left.
+        (true, "200", 0),
+    ] {
         let cluster = Cluster::with_brokers(&ALL);
         let tp = cluster.create_topic("events", &ALL);
         cluster.set_config("events", "retention.ms", "-1");
@@ -153,6 +160,14 @@ async fn a_later_log_start_is_adopted_only_if_it_is_eligible_or_the_records_have
         let (_, id, dir) = nodes.remove(2).stop().await;
         nodes.push(Node::start_again(&cluster, id, dir, tp));
         catch_up(&nodes).await;
+        if is_eligible && log_start == 0 {
+            let manager = &nodes[2].broker.manager;
+            eventually("the failure report", || manager.failed_replicas() == [tp]).await;
+            catch_up(&nodes).await;
+            let log = nodes[2].broker.partition(tp).log();
+            assert_eq!(log.log_end_offset(), Offset(4), "it is still electable");
+            cluster.change(tp, |record| record.elr.clear());
+        }
         all_in_sync(&nodes, &leader).await;
         let starts = [0, 2].map(|at| nodes[at].broker.partition(tp).offsets().log_start);
         assert_eq!(starts, [Offset(log_start); 2], "{is_eligible}, {retention_bytes}");
@@ -218,5 +233,26 @@ async fn followers_of_an_idle_partition_follow_the_leaders_retention() {
         nodes.iter().all(|node| delete_below(node) == Offset(2))
     })
     .await;
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retention_is_told_when_a_follower_lacks_room() {
+    let cluster = Cluster::with_brokers(&ALL);
+    let tp = cluster.create_topic("events", &ALL);
+    let nodes = vec![Node::start(&cluster, ONE)];
+    catch_up(&nodes).await;
+    let leader = nodes[0].broker.partition(tp);
+    let epoch = leader.leading().expect("leads").leader_epoch;
+    for lacks_room in [true, false] {
+        let condition = FollowerCondition {
+            lacks_room,
+            tells_log_start: true,
+            can_leave_elr: true,
+        };
+        leader.on_follower_condition(TWO, epoch, condition);
+        let bounds = leader.cleanup_bounds().expect("online");
+        assert_eq!(bounds.follower_lacks_room, lacks_room);
+    }
     stop(nodes).await;
 }

@@ -64,6 +64,8 @@ pub struct Dirtiness {
     pub first_dirty: Offset,
     /// From here on nothing may be cleaned yet: where a segment begins.
     pub first_uncleanable: Offset,
+    /// Where the cleaning ends at the latest: `first_uncleanable`, or earlier if it is needed only for a removal.
+    pub(crate) clean_to: Offset,
     /// Bytes of segments that begin below the first dirty offset.
     pub clean_bytes: u64,
     /// Bytes of dirty segments that may be cleaned.
@@ -106,13 +108,15 @@ impl Dirtiness {
             return self;
         }
         if self.first_dirty < removal.wanted && removal.wanted <= self.first_uncleanable {
+            // Tombstones beyond `wanted` would in turn force the other replicas to roll and clean, without end.
             self.is_needed_for_removal = true;
+            self.clean_to = removal.wanted;
         } else if expired_below.is_some_and(|end| end <= removal.removable_below)
             && self.first_dirty <= self.first_uncleanable
         {
             // The dirty part is left out: its tombstones would ask for the next cleaning, whatever the dirty ratio.
             self.is_needed_for_removal = true;
-            self.first_uncleanable = self.first_dirty;
+            self.clean_to = self.first_dirty;
             self.cleanable_bytes = 0;
         }
         self
@@ -145,6 +149,7 @@ pub(crate) fn assess(sealed: &[SegmentFacts], bounds: &Bounds, config: &LogConfi
         generation: bounds.generation,
         first_dirty,
         first_uncleanable,
+        clean_to: first_uncleanable,
         clean_bytes: sealed
             .iter()
             .filter(|segment| segment.base < first_dirty)

@@ -30,6 +30,7 @@ use crate::{
     error::StorageError,
     format::{DELETED_SUFFIX, FileKind},
     gradual_removal, producer_snapshot,
+    scan::Scanner,
     segment::Segment,
 };
 
@@ -76,7 +77,8 @@ impl Log {
 
     /// Deletes the oldest segments that `retention.ms` or `retention.bytes` no longer keeps, none that
     /// reaches beyond `upper` (the high watermark). Returns how many. Does nothing unless
-    /// `cleanup.policy` contains `delete`, and nothing by time where `now_ms` is not known.
+    /// `cleanup.policy` contains `delete`, and nothing by time where `now_ms` is not known. If the log start has
+    /// reached the log end, the active segment is deleted whatever the limits are.
     pub fn delete_expired(&self, now_ms: Option<i64>, upper: Offset) -> Result<usize, StorageError> {
         let structure = self.structure.lock();
         self.check_usable(&self.writer.lock())?;
@@ -93,6 +95,9 @@ impl Log {
             .map_or(0, |limit| self.size_bytes().saturating_sub(limit));
         let mut expired =
             expired_by_time.max(count_surplus(&segments, surplus, self.log_end_offset(), upper));
+        if active_size > 0 && self.log_start_offset().min(upper) == self.log_end_offset() {
+            expired = segments.len();
+        }
         let mut writer = self.writer.lock();
         self.check_usable(&writer)?;
         writer.now_ms = now_ms.map_or(writer.now_ms, |now_ms| writer.now_ms.max(now_ms));
@@ -117,31 +122,60 @@ impl Log {
     /// Moves the log's start to `offset` if retention keeps no record below it, even inside a segment. `offset` is
     /// at most the high watermark.
     pub(crate) fn delete_if_expired(&self, now_ms: Option<i64>, offset: Offset) -> Result<(), StorageError> {
-        let config = self.config.load_full();
-        let segments = self.segments.load();
-        let holder = Self::segment_index(&segments, offset);
-        let Some(at) = holder.filter(|_| config.delete && offset > self.log_start_offset()) else {
-            return Ok(());
-        };
-        let mut is_expired = false;
-        if let Some(limit) = config.retention_bytes {
-            let position = segments[at].with_indexes(|indexes| indexes.position_for(offset))?;
-            let kept: u64 = segments[at..].iter().map(|segment| segment.size()).sum();
-            is_expired = kept.saturating_sub(position) >= limit;
-        }
-        if !is_expired && let Some((retention_ms, now_ms)) = config.retention_ms().zip(now_ms) {
-            let first_kept = self.offset_for_timestamp(now_ms.saturating_sub(retention_ms).max(0))?;
-            is_expired = first_kept.is_none_or(|found| found.offset >= offset);
-            for segment in segments.iter().take_while(|segment| segment.base() < offset) {
-                // The search skips records without a timestamp.
-                is_expired = is_expired && segment.newest()?.is_some();
-            }
-        }
-        drop(segments);
-        if is_expired {
+        if offset > self.log_start_offset() && self.expired_below(now_ms, offset)? == offset {
             self.advance_log_start(offset)?;
         }
         Ok(())
+    }
+
+    /// Moves the log's start as far as retention allows, even inside a segment, but not beyond `upper`.
+    pub(crate) fn delete_expired_records(
+        &self,
+        now_ms: Option<i64>,
+        upper: Offset,
+    ) -> Result<(), StorageError> {
+        let offset = self.expired_below(now_ms, upper)?;
+        if offset > self.log_start_offset() {
+            self.advance_log_start(offset)?;
+        }
+        Ok(())
+    }
+
+    /// The highest offset up to `upper` below which retention keeps no record.
+    fn expired_below(&self, now_ms: Option<i64>, upper: Offset) -> Result<Offset, StorageError> {
+        let config = self.config.load_full();
+        let mut expired = self.log_start_offset().min(upper);
+        if !config.delete {
+            return Ok(expired);
+        }
+        let segments = self.segments.load_full();
+        if let Some((retention_ms, now_ms)) = config.retention_ms().zip(now_ms) {
+            let first_kept = self.offset_for_timestamp(now_ms.saturating_sub(retention_ms).max(0))?;
+            let mut end = first_kept.map_or(upper, |found| found.offset.min(upper));
+            for segment in segments.iter() {
+                // The search skips records without a timestamp. Those expire with their segment's file.
+                if segment.base() < end
+                    && segment.newest()?.is_none()
+                    && now_ms.saturating_sub(segment.modified_ms()?) <= retention_ms
+                {
+                    end = segment.base();
+                }
+            }
+            expired = expired.max(end);
+        }
+        if let Some(limit) = config.retention_bytes {
+            // Binary search for the last offset from which the log still has `limit` bytes.
+            let mut most = upper;
+            while expired < most {
+                let middle = Offset(most.0 - (most.0 - expired.0) / 2);
+                if bytes_from(&segments, middle)? >= limit {
+                    expired = middle;
+                } else {
+                    most = Offset(middle.0 - 1);
+                }
+            }
+        }
+        Ok(expired)
     }
 
     /// Removes the files of segments that were deleted `file.delete.delay.ms` ago. Returns how many
@@ -304,4 +338,26 @@ fn count_surplus(segments: &SegmentList, mut surplus: u64, log_end: Offset, uppe
         count += 1;
     }
     count
+}
+
+/// The size of the batches that begin at or after `offset`.
+fn bytes_from(segments: &SegmentList, offset: Offset) -> Result<u64, StorageError> {
+    let at = segments
+        .partition_point(|segment| segment.base() <= offset)
+        .saturating_sub(1);
+    let holder = &segments[at];
+    let later: u64 = segments[at + 1..].iter().map(|segment| segment.size()).sum();
+    let indexed = holder.with_indexes(|indexes| indexes.position_for(offset))?;
+    let (file, size) = (holder.file()?, holder.size());
+    let mut scanner = Scanner::new(&file, indexed.min(size), size);
+    loop {
+        match scanner.next_header() {
+            Ok(Some((header, position))) if header.base_offset >= offset => {
+                return Ok(later + size - position);
+            }
+            Ok(Some(_)) => {}
+            Ok(None) => return Ok(later),
+            Err(error) => return Err(holder.scan_error(error, scanner.position())),
+        }
+    }
 }

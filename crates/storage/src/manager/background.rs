@@ -127,6 +127,9 @@ pub struct CleanupBounds {
     pub high_watermark: Offset,
     /// Retention deletes nothing at or above it.
     pub delete_below: Offset,
+    /// A follower waits for room, which it gets only when this log's start moves. It may hold the high watermark
+    /// inside a segment, so retention also deletes part of a segment.
+    pub follower_lacks_room: bool,
     /// Which markers and tombstones compaction may remove.
     pub removal: RemovalBounds,
 }
@@ -197,15 +200,20 @@ impl LogManager {
             {
                 tracing::warn!(log = %log.dir().display(), %error, "roll failed");
             }
-            let Some(CleanupBounds { delete_below, .. }) = bounds(partition) else {
+            let Some(bounds) = bounds(partition) else {
                 continue;
             };
-            match log.delete_expired(now_ms, delete_below) {
+            match log.delete_expired(now_ms, bounds.delete_below) {
                 Ok(0) => {}
                 Ok(segments) => {
                     tracing::info!(log = %log.dir().display(), segments, log_start = %log.log_start_offset(), "retention");
                 }
                 Err(error) => tracing::warn!(log = %log.dir().display(), %error, "retention failed"),
+            }
+            if bounds.follower_lacks_room
+                && let Err(error) = log.delete_expired_records(now_ms, bounds.delete_below)
+            {
+                tracing::warn!(log = %log.dir().display(), %error, "retention failed");
             }
         }
     }

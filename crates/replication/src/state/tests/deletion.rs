@@ -76,6 +76,7 @@ fn a_follower_that_does_not_tell_is_not_waited_for() {
     let silent = FollowerCondition {
         lacks_room: false,
         tells_log_start: false,
+        can_leave_elr: false,
     };
     let facts = Facts {
         log: replica.log,

@@ -1,9 +1,9 @@
 //! Followers whose log starts later than the leader's.
 
-use protocol::Offset;
+use protocol::{LeaderEpoch, Offset};
 
 use super::{Epochs, ME, RESET, Replica, THREE, TWO, record};
-use crate::{Effects, FetchVerdict};
+use crate::{Effects, Facts, FetchRefused, FetchVerdict, FollowerCondition};
 
 #[test]
 fn a_follower_that_lacks_the_start_of_the_log_is_reset_and_does_not_join() {
@@ -22,27 +22,51 @@ fn a_follower_that_lacks_the_start_of_the_log_is_reset_and_does_not_join() {
 #[test]
 fn an_isr_member_keeps_its_log_unless_it_is_of_another_history() {
     let mut replica = Replica::leading(10, &[1, 2, 3]);
-    let (verdict, effects) = replica.fetch_holding(TWO, 10, 10);
+    let (verdict, _) = replica.fetch_holding(TWO, 10, 10);
     assert_eq!(verdict, FetchVerdict::Continue { next: Offset(10) });
-    assert_eq!(effects.advance_log_start, None);
     replica.appended(30, 30);
     assert_eq!(replica.fetch_holding(THREE, 20, 20).0, RESET);
 }
 
-#[test]
-fn an_eligible_replica_keeps_its_log_and_joins_once_the_leader_has_deleted_as_much() {
+/// A leader that is alone in the ISR, with broker 2 in the ELR.
+fn with_eligible_follower(can_leave_elr: bool) -> Replica {
     let mut replica = Replica::leading(10, &[1]);
     let mut with_elr = record(Some(ME), 5, 8, &[1]);
     with_elr.elr = vec![TWO];
     replica.apply(&with_elr);
-    let (verdict, effects) = replica.fetch_holding(TWO, 6, 10);
-    assert_eq!(verdict, FetchVerdict::Continue { next: Offset(10) });
+    let condition = FollowerCondition {
+        lacks_room: false,
+        tells_log_start: true,
+        can_leave_elr,
+    };
+    let facts = Facts {
+        log: replica.log,
+        brokers: &replica.cluster,
+        now: replica.now,
+    };
+    for follower in [TWO, THREE] {
+        replica
+            .state
+            .on_follower_condition(follower, LeaderEpoch(5), condition, &facts);
+    }
+    replica
+}
+
+#[test]
+fn an_eligible_replica_that_lacks_the_start_is_reset_only_after_it_has_left_the_elr() {
+    let mut replica = with_eligible_follower(true);
     assert_eq!(
-        (effects.advance_log_start, effects.propose_isr),
-        (Some(Offset(6)), None)
+        replica.try_fetch_holding(TWO, 6, 10),
+        Err(FetchRefused::IncompleteLog)
     );
-    replica.log.start = Offset(6);
-    replica.state.on_log_start(Offset(6));
+    replica.apply(&record(Some(ME), 5, 9, &[1]));
+    assert_eq!(replica.fetch_holding(TWO, 6, 10).0, RESET);
+}
+
+#[test]
+fn an_older_broker_joins_without_the_start_only_if_it_is_electable_already() {
+    let mut replica = with_eligible_follower(false);
+    assert_eq!(replica.fetch_holding(THREE, 6, 10), (RESET, Effects::default()));
     assert!(replica.fetch_holding(TWO, 6, 10).1.propose_isr.is_some());
 }
 

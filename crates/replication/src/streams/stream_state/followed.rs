@@ -145,6 +145,9 @@ impl Followed {
                     log_start: news.log_start,
                 }));
             }
+            Content::Over(ErrorCode::IneligibleReplica) if news.log_start < self.told.log_start => {
+                return Err(After::Mend(Mend::LeaveElr));
+            }
             Content::Over(_) => return Err(After::Rest),
             &Content::Diverged { epoch, end_offset } => {
                 // A truncation that left the log as it was would be answered the same for ever.

@@ -89,6 +89,8 @@ pub enum Mend {
         /// The leader's log start.
         log_start: Offset,
     },
+    /// It lacks the start of the leader's log, and stays untouched until the replica has left the ELR.
+    LeaveElr,
 }
 
 /// Batches to append, or no batches and only the leader's positions.

@@ -228,7 +228,7 @@ impl Cleaning<'_> {
         aborted: &[AbortedEntry],
         dirtiness: &Dirtiness,
     ) -> Result<(OffsetMap, Survivors), CompactError> {
-        let (from, to) = (dirtiness.first_dirty, dirtiness.first_uncleanable);
+        let (from, to) = (dirtiness.first_dirty, dirtiness.clean_to);
         let expected = to.distance_from(from).unwrap_or(0);
         let resources = self.resources;
         let mut map = OffsetMapBuilder::new(resources.map_bytes, resources.load_factor, expected, from);
@@ -245,7 +245,10 @@ impl Cleaning<'_> {
         let (mut full, mut read) = (false, 0);
         // Records without a key are counted when they go, so their batches are read again.
         let mut keyed_from = from;
-        for sealed in &segments[begin..] {
+        for sealed in segments[begin..]
+            .iter()
+            .take_while(|sealed| sealed.segment.base() < to)
+        {
             let segment = &sealed.segment;
             let position = segment.with_indexes(|indexes| indexes.position_for(from))?;
             self.batches(
@@ -255,6 +258,9 @@ impl Cleaning<'_> {
                 |header, batch| {
                     if header.next_offset() <= from {
                         return Ok(ControlFlow::Continue(()));
+                    }
+                    if header.base_offset >= to {
+                        return Ok(ControlFlow::Break(()));
                     }
                     read += batch.len() as u64;
                     let failed = |source| unreadable(segment, header, source);
@@ -269,6 +275,9 @@ impl Cleaning<'_> {
                             if offset < from {
                                 continue;
                             }
+                            if offset >= to {
+                                return Ok(ControlFlow::Break(()));
+                            }
                             if map.is_full() {
                                 full = true;
                                 return Ok(ControlFlow::Break(()));
@@ -280,7 +289,7 @@ impl Cleaning<'_> {
                             map.covers_up_to(offset.next());
                         }
                     }
-                    map.covers_up_to(header.next_offset());
+                    map.covers_up_to(header.next_offset().min(to));
                     Ok(ControlFlow::Continue(()))
                 },
             )?;
@@ -441,6 +450,10 @@ impl Cleaning<'_> {
         filtered: &Filtered,
         filter: &Filter<'_>,
     ) -> Option<i64> {
+        if header.next_offset() > filter.map.end() {
+            // It stays dirty, and waits for an ordinary cleaning.
+            return None;
+        }
         if header.is_control() {
             return filtered.horizon_ms.filter(|_| !self.last_batches.include(header));
         }

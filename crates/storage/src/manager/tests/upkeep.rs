@@ -127,3 +127,60 @@ fn the_upkeep_thread_ends_with_its_manager() {
     wait_until("the thread has let go", || Arc::strong_count(&held) == 1);
     open(dir.path());
 }
+
+#[test]
+fn retention_deletes_inside_a_segment_for_a_follower_that_lacks_room() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (manager, _) = LogManager::open(config(dir.path()), BOOT).expect("new");
+    let minute = Some(Duration::from_secs(60));
+    // Five batches of 1970, three of them committed. The size limit is in batches.
+    for (retention_ms, kept_batches, follower_lacks_room, log_start) in [
+        (minute, None, false, 0),
+        (minute, None, true, 3),
+        (None, None, true, 0),
+        (None, Some(1), true, 3),
+        (None, Some(3), true, 2),
+        (None, Some(5), true, 0),
+    ] {
+        let tp = partition(0);
+        let log = create(&manager, tp, "orders");
+        for _ in 0..5 {
+            append(&log, "old");
+        }
+        log.set_config(LogConfig {
+            retention_ms,
+            retention_bytes: kept_batches.map(|batches: u64| batches * log.size_bytes() / 5),
+            ..LogConfig::default()
+        });
+        let bounds = CleanupBounds {
+            follower_lacks_room,
+            ..committed_below(3)
+        };
+        manager.expire(0, &move |_| Some(bounds));
+        assert_eq!(
+            log.log_start_offset(),
+            Offset(log_start),
+            "{retention_ms:?}, {kept_batches:?}"
+        );
+        manager.delete(tp).expect("delete");
+    }
+    manager.close(None);
+}
+
+#[test]
+fn a_follower_frees_its_active_segment_once_the_log_start_has_passed_it() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (manager, _) = LogManager::open(config(dir.path()), BOOT).expect("new");
+    let log = create(&manager, partition(0), "orders");
+    append(&log, "first");
+    append(&log, "second");
+    for (start, deleted) in [(1, 0), (2, 1), (2, 0)] {
+        log.advance_log_start(Offset(start)).expect("follows");
+        assert_eq!(
+            log.delete_expired(None, Offset(start)).expect("retention"),
+            deleted
+        );
+    }
+    assert_eq!(log.size_bytes(), 0);
+    manager.close(None);
+}

@@ -114,7 +114,31 @@ fn a_replica_compacts_below_its_dirty_ratio_if_another_waits_for_it() {
     assert_eq!(clean_while_due(&log, wanted(0), 0), 0);
     assert_eq!(clean_while_due(&log, wanted(9), 0), 0, "it has to catch up first");
     assert_eq!(clean_while_due(&log, wanted(4), 0), 1);
-    assert_eq!(log.compaction_progress().compacted_to, Offset(5));
+    assert_eq!(log.compaction_progress().compacted_to, Offset(4));
+}
+
+#[test]
+fn a_cleaning_for_another_replica_asks_for_no_further_cleaning() {
+    let log = TestLog::new(LogConfig {
+        min_cleanable_dirty_ratio: 1.0,
+        ..config()
+    });
+    for (key, value) in [("a", Some("x")), ("a", None), ("b", None), ("c", Some("x"))] {
+        put(&log, key, value);
+    }
+    log.roll(0).expect("roll");
+    let bounds = |removable_below| RemovalBounds {
+        wanted: Offset(2),
+        ..below(removable_below)
+    };
+    assert_eq!(clean_while_due(&log, bounds(0), 0), 1);
+    assert_eq!(clean_while_due(&log, bounds(0), DAY), 0);
+    assert_eq!(log.compaction_progress().wanted, Offset(2));
+    // The clean part ends inside the segment.
+    assert_eq!(clean_while_due(&log, bounds(2), DAY), 1);
+    assert_eq!(offsets(&log), [2, 3]);
+    assert_eq!(clean_while_due(&log, bounds(2), 9 * DAY), 0);
+    assert_eq!(log.compaction_progress().wanted, Offset::ZERO);
 }
 
 #[test]
