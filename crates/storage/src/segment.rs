@@ -126,6 +126,8 @@ pub(crate) struct Segment {
     /// In memory while the segment is active.
     indexes: RwLock<Option<SegmentIndexes>>,
     aborted: RwLock<AbortedIndex>,
+    /// The last stable offset when the segment began, once its producer snapshot was read.
+    stable_at_base: OnceLock<Offset>,
     /// Held while the indexes of a sealed segment are rebuilt.
     rebuilding: Mutex<()>,
     /// Its files are gone, or are about to go; their names may belong to another segment.
@@ -160,6 +162,7 @@ impl Segment {
             sent: SentBytes::new(0),
             indexes: RwLock::new(Some(SegmentIndexes::new(base, interval))),
             aborted: RwLock::new(AbortedIndex::InMemory(Vec::new())),
+            stable_at_base: OnceLock::new(),
             rebuilding: Mutex::new(()),
             gone: AtomicBool::new(false),
             rewritten: AtomicU64::new(0),
@@ -179,6 +182,7 @@ impl Segment {
             sent: SentBytes::new(size),
             indexes: RwLock::new(None),
             aborted: RwLock::new(AbortedIndex::InFile),
+            stable_at_base: OnceLock::new(),
             rebuilding: Mutex::new(()),
             gone: AtomicBool::new(false),
             rewritten: AtomicU64::new(0),

@@ -6,6 +6,7 @@
 use std::{fs::File, ops::Range, sync::Arc, time::Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use protocol::{
     Offset,
     batch::{BatchHeader, HEADER_LEN},
@@ -15,7 +16,7 @@ use super::{
     AbortedTransaction, FileRange, Log, ReadRequest, Records, SegmentList,
     page_cache::read_if_cached,
     read::{Hint, INDEX_SLACK},
-    transactions::aborted_in_memory,
+    transactions::{aborted_in_memory, has_no_transactions},
     verified::SegmentVersion,
     window::{Selection, Window},
 };
@@ -51,6 +52,15 @@ pub struct CachedRead {
     segment: Arc<Segment>,
     /// From a batch at or before the wanted one, to the segment's end.
     bytes: Range<u64>,
+    /// What [`Self::records`] returned last, and the offset after it.
+    returned: Mutex<Option<(Returned, Offset)>>,
+}
+
+/// Enough of a read's batches to find out whether any belongs to a transaction.
+#[derive(Debug)]
+enum Returned {
+    Located { has_transactions: bool },
+    Copied(Bytes),
 }
 
 impl Log {
@@ -77,6 +87,7 @@ impl Log {
             segments: Arc::clone(&segments),
             segment,
             bytes,
+            returned: Mutex::default(),
         })
     }
 }
@@ -97,7 +108,18 @@ impl CachedRead {
 
     /// The aborted transactions that reach into the records, which end before `next`. Not blocking.
     pub fn aborted(&self, next: Offset) -> Option<Vec<AbortedTransaction>> {
-        aborted_in_memory(&self.segments, self.request.from, next).filter(|_| self.is_current())
+        aborted_in_memory(&self.segments, self.request.from, next)
+            // Segments without a summary are not scanned for such a read, so their indexes never come into memory.
+            .or_else(|| self.returned_no_transactions(next).then(Vec::new))
+            .filter(|_| self.is_current())
+    }
+
+    fn returned_no_transactions(&self, next: Offset) -> bool {
+        match &*self.returned.lock() {
+            Some((Returned::Located { has_transactions }, end)) => *end == next && !has_transactions,
+            Some((Returned::Copied(batches), end)) => *end == next && has_no_transactions(batches),
+            None => false,
+        }
     }
 
     /// Finds verified batches by their headers alone, which also shows that their pages are there.
@@ -112,6 +134,7 @@ impl CachedRead {
             .lock()
             .end(self.version(), start, Instant::now());
         let (mut bytes, mut next, mut headers) = (start..start, request.from, 0);
+        let mut has_transactions = false;
         while bytes.end < self.bytes.end && next < request.upper {
             let worth_reading = (HEADERS_MIN + (bytes.end - start) / BYTES_PER_HEADER).min(HEADERS_MAX);
             headers += 1;
@@ -133,6 +156,7 @@ impl CachedRead {
             bytes.end = end;
             if is_wanted {
                 next = header.next_offset();
+                has_transactions |= header.is_transactional();
             } else {
                 bytes.start = end;
             }
@@ -141,6 +165,7 @@ impl CachedRead {
             return None;
         }
         self.note_end(next, bytes.end);
+        *self.returned.lock() = Some((Returned::Located { has_transactions }, next));
         let range = FileRange {
             log: Arc::clone(&self.log),
             generation: self.generation,
@@ -184,7 +209,9 @@ impl CachedRead {
                 let bytes = start + range.start as u64..start + range.end as u64;
                 self.note_end(next, bytes.end);
                 self.log.note_verified(&self.segment, self.generation, bytes);
-                Some((Records::Memory(Bytes::from(buffer).slice(range)), next))
+                let batches = Bytes::from(buffer).slice(range);
+                *self.returned.lock() = Some((Returned::Copied(batches.clone()), next));
+                Some((Records::Memory(batches), next))
             }
             Selection::Nothing => Some(self.nothing()),
             Selection::Further { .. } | Selection::Lost | Selection::Damaged { .. } => None,

@@ -2,15 +2,14 @@
 
 use protocol::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId,
-    batch::{Batches, TransactionVersion},
+    batch::{BatchHeader, TransactionVersion},
 };
 
 use super::{Log, ReadOutcome, ReadRequest, SegmentList};
 use crate::{
-    durable_file::read_if_present,
     error::StorageError,
-    format::{AbortedEntry, FileKind},
-    producers::{Joining, OpenTransaction, ProducerEntry, ProducerState, SequenceError},
+    format::AbortedEntry,
+    producers::{Joining, OpenTransaction, ProducerEntry, SequenceError},
     segment::Segment,
 };
 
@@ -109,21 +108,19 @@ impl Log {
 
 /// Whether it is certain that no transaction with a batch in `read` ends in `segment` or later.
 fn is_decided_before(segment: &Segment, read: &ReadOutcome) -> bool {
-    let mut batches = Batches::new(read.bytes.clone());
-    if batches.all(|batch| batch.is_ok_and(|(header, _)| !header.is_transactional())) {
-        return true;
+    has_no_transactions(&read.bytes)
+        || (segment.base() >= read.next_offset && segment.stable_at_base() >= Some(read.next_offset))
+}
+
+/// Whether `batches` are whole and none of them belongs to a transaction.
+pub(super) fn has_no_transactions(mut batches: &[u8]) -> bool {
+    while let Ok(header) = BatchHeader::parse_header(batches)
+        && !header.is_transactional()
+        && let Some(rest) = batches.get(header.size..)
+    {
+        batches = rest;
     }
-    if segment.base() < read.next_offset {
-        return false;
-    }
-    let snapshot = read_if_present(&segment.path(FileKind::ProducerSnapshot))
-        .ok()
-        .flatten();
-    let producers = snapshot.and_then(|bytes| ProducerState::from_snapshot(&bytes).ok());
-    producers.is_some_and(|producers| {
-        let mut open = producers.open_transactions();
-        open.all(|open| open.first_offset >= read.next_offset)
-    })
+    batches.is_empty()
 }
 
 /// [`aborted_within`], where that needs no file.
@@ -133,7 +130,9 @@ pub(super) fn aborted_in_memory(
     until: Offset,
 ) -> Option<Vec<AbortedTransaction>> {
     aborted_within(segments, from, until, |segment, look| {
-        segment.with_aborted_in_memory(look).ok_or(())
+        let is_decided = segment.stable_at_base_in_memory() >= Some(until);
+        let looked = segment.with_aborted_in_memory(look);
+        looked.or_else(|| is_decided.then_some(true)).ok_or(())
     })
     .ok()
 }

@@ -17,6 +17,7 @@ use crate::{
     durable_file::read_if_present,
     error::StorageError,
     format::{AbortedEntry, FileKind},
+    producers::ProducerState,
 };
 
 /// Where a segment's aborted transactions are.
@@ -149,6 +150,23 @@ impl Segment {
             AbortedIndex::InMemory(entries) => Some(look(entries)),
             AbortedIndex::InFile => None,
         }
+    }
+
+    /// The last stable offset when the segment began: no transaction that began below it ends here or later. `None`
+    /// without a producer snapshot at its base offset.
+    pub(crate) fn stable_at_base(&self) -> Option<Offset> {
+        self.stable_at_base_in_memory().or_else(|| {
+            let snapshot = read_if_present(&self.path(FileKind::ProducerSnapshot)).ok()??;
+            let producers = ProducerState::from_snapshot(&snapshot).ok()?;
+            let open = producers.open_transactions().map(|open| open.first_offset);
+            let stable = open.fold(self.base, Offset::min);
+            Some(*self.stable_at_base.get_or_init(|| stable))
+        })
+    }
+
+    /// [`Segment::stable_at_base`], if it was read before. Not blocking.
+    pub(crate) fn stable_at_base_in_memory(&self) -> Option<Offset> {
+        self.stable_at_base.get().copied()
     }
 
     /// Its aborted transactions whose marker lies below `end`.

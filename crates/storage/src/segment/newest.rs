@@ -10,6 +10,7 @@ use crate::disk;
 use crate::error::StorageError;
 use crate::format::{FileKind, MAX_RELATIVE, TimeEntry};
 use crate::index::SegmentIndexes;
+use crate::scan::Scanner;
 
 /// The largest timestamp (ms since 1970) and the last offset of the first batch that has it; `None` where no record has
 /// a timestamp.
@@ -42,10 +43,43 @@ impl Segment {
         // A time index that was cut at an entry's end looks whole.
         let newest = match self.summary()? {
             Some(summary) if !summary.matches_newest(newest) => self.rebuild_indexes()?.newest(),
-            _ => newest,
+            Some(_) => newest,
+            None => self.verify_newest(newest)?,
         };
         *self.newest.lock() = Some(Remembered { rewritten, newest });
         Ok(newest)
+    }
+
+    /// The largest timestamp of a segment without a summary, whose time index ends with `indexed`.
+    fn verify_newest(&self, indexed: Newest) -> Result<Newest, StorageError> {
+        if self.has_nothing_newer(indexed) {
+            return Ok(indexed);
+        }
+        match self.rebuild_indexes() {
+            Ok(indexes) => Ok(indexes.newest()),
+            // Readers report the damage. Retention must still be able to delete the segment.
+            Err(StorageError::Corrupt { .. }) => Ok(indexed),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether the batches confirm `indexed`. An entry covers the batches up to its own, so only later ones are read:
+    /// usually the last few kilobytes.
+    fn has_nothing_newer(&self, indexed: Newest) -> bool {
+        let (timestamp, offset) = indexed.unwrap_or((-1, self.base));
+        let position = self.with_indexes(|indexes| indexes.position_for(offset));
+        // Not kept open: retention asks every partition, idle ones too.
+        let (Ok(position), Ok(file)) = (position, disk::open(&self.path(FileKind::Log))) else {
+            return false;
+        };
+        let mut scanner = Scanner::new(&file, position, self.size());
+        loop {
+            match scanner.next_header() {
+                Ok(Some((header, _))) if header.max_timestamp <= timestamp || header.record_count == 0 => {}
+                Ok(None) => return true,
+                Ok(Some(_)) | Err(_) => return false,
+            }
+        }
     }
 
     /// The last entry of the time index; `None` where there is none, or not a whole one: the batches know then.
@@ -108,6 +142,25 @@ mod tests {
         assert_eq!(segment.newest().expect("in memory"), None);
         segment.drop_indexes();
         assert_eq!(segment.newest().expect("from the batches"), largest);
+    }
+
+    #[test]
+    fn a_time_index_without_a_summary_is_rebuilt_only_if_it_was_cut() {
+        for entries in 0..=3 {
+            let dir = tempfile::tempdir().expect("a folder");
+            let segment = segment(&dir, &[10, 20, 30, 40, 35]);
+            segment.write_indexes().expect("written");
+            segment.drop_indexes();
+            segment.remove_summary();
+            let path = segment.path(FileKind::TimeIndex);
+            let whole = fs::read(&path).expect("it is there");
+            assert_eq!(whole.len(), 3 * TimeEntry::LEN);
+            fs::write(&path, &whole[..entries * TimeEntry::LEN]).expect("cut");
+            assert_eq!(segment.newest().expect("verified"), Some((40, Offset(10))));
+            assert_eq!(segment.last_time_entry().map(|entry| entry.timestamp), Some(40));
+            // A rebuilt index has the default interval, and so fewer entries.
+            assert_eq!(fs::read(&path).expect("it is there") == whole, entries == 3);
+        }
     }
 
     #[test]

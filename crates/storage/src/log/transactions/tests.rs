@@ -346,6 +346,42 @@ fn only_segments_that_a_read_depends_on_are_scanned() {
     }
 }
 
+/// A read that cannot list its aborted transactions from memory loses `sendfile`.
+#[test]
+fn segments_without_summaries_are_read_from_the_page_cache() {
+    let log = TestLog::new(small());
+    for batch in [
+        batch(1, 1),
+        within(1, 0),
+        ends(1, TransactionEnd::Commit),
+        within(1, 1),
+        ends(1, TransactionEnd::Abort),
+    ] {
+        lead(&log, batch, 0);
+        log.roll(0).expect("roll");
+    }
+    log.close(true).expect("close");
+    for summary in files(&log.dir(), &["summary"]) {
+        fs::remove_file(summary).expect("remove");
+    }
+    let (log, _) = Log::open(&log.dir(), small(), clean(0)).expect("opens");
+    let log = std::sync::Arc::new(log);
+    for (from, expected) in [(0, Some(Vec::new())), (1, Some(Vec::new())), (3, None)] {
+        let request = ReadRequest {
+            from: Offset(from),
+            upper: Offset(from + 1),
+            max_bytes: 1 << 20,
+            min_one_batch: true,
+        };
+        log.read_committed(request).expect("read");
+        let cached = log.cached_read(request).expect("at a segment's base");
+        // Not every file system has `RWF_NOWAIT`. Only the plain batch depends on what was read.
+        if cached.records(crate::Transfer::Copy).is_some() || from > 0 {
+            assert_eq!(cached.aborted(request.upper), expected, "from {from}");
+        }
+    }
+}
+
 /// The power fails anywhere while transactions are aborted, segments sealed, and the log cut and written anew.
 #[test]
 fn no_aborted_record_counts_after_a_power_loss() {
