@@ -33,6 +33,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::transport::Channel;
 use tracing::debug;
 
+pub(crate) use barrier::MetadataUnconfirmed;
 pub use error::ControllerError;
 pub use locator::{ActiveController, ControllerLocator, LocateError, Refusal};
 pub use voter_notes::{VoterAddress, VoterNotes};

@@ -58,7 +58,7 @@ use tonic::{Request, Response, Status};
 use crate::context::BrokerContext;
 use crate::controller_client::ControllerError;
 use crate::peers::{admin, kafka_error};
-use crate::service::{Caller, NoMetadataYet, NotDescribed, Reach, Service};
+use crate::service::{Caller, Confirmation, NoMetadataYet, NotDescribed, Reach, Service};
 
 /// How long a change may take where the caller does not say.
 const DEFAULT_TIMEOUT_MS: u32 = 30_000;
@@ -239,8 +239,11 @@ impl Admin for AdminService {
         request: Request<DescribeTopicsRequest>,
     ) -> Result<Response<DescribeTopicsResponse>, Status> {
         let service = self.service(&request);
-        let view = service.known_view()?;
+        service.known_view()?;
         let names = request.into_inner().names;
+        let named = names.iter().map(|name| (name.as_str(), 0));
+        let unconfirmed = service.confirm_partitions(named.collect()).await;
+        let view = service.view();
         let topics = if names.is_empty() {
             view.topics().map(|topic| describe::topic(&view, topic)).collect()
         } else {
@@ -249,7 +252,11 @@ impl Admin for AdminService {
             names
                 .into_iter()
                 .filter(|name| seen.insert(name.clone()))
-                .map(|name| describe::named_topic(&view, name))
+                .map(|name| {
+                    let mut topic = describe::named_topic(&view, name);
+                    unconfirmed.make_retriable(&topic.name, 0, &mut topic.error);
+                    topic
+                })
                 .collect()
         };
         Ok(Response::new(DescribeTopicsResponse { topics }))
@@ -319,6 +326,12 @@ impl Admin for AdminService {
                 }));
             }
         };
+        if let ConfigResource::Topic(topic) = &resource {
+            service
+                .confirm_partitions(vec![(topic.as_str(), 0)])
+                .await
+                .check_all()?;
+        }
         let described = match service.describe_configs(&resource) {
             Ok(described) => described,
             Err(error @ NotDescribed::Refused(code)) => {
@@ -404,10 +417,15 @@ impl Admin for AdminService {
     ) -> Result<Response<AdminElectLeadersResponse>, Status> {
         let service = self.service(&request);
         let request = request.into_inner();
-        let view = service.known_view()?;
+        service.known_view()?;
         let partitions: Vec<i32> = if request.topic.is_empty() {
             Vec::new()
         } else if request.partitions.is_empty() {
+            service
+                .confirm_partitions(vec![(&request.topic, 0)])
+                .await
+                .check_all()?;
+            let view = service.view();
             let topic = view.topic_named(&request.topic, Operation::Describe);
             let topic = topic.map_err(|error| match error {
                 ErrorCode::TopicAuthorizationFailed => denied(error),
@@ -690,7 +708,15 @@ impl Admin for AdminService {
         let service = self.service(&request);
         service.known_view()?;
         let reach = self.reach(&request);
-        let answers = service.find_offsets(request.into_inner().queries, reach).await;
+        let queries = request.into_inner().queries;
+        // A broker that passes a query on has confirmed its partition, and retries if this one does not know it yet.
+        let named = queries.iter().filter(|_| reach == Reach::Cluster);
+        let named = named.map(|query| (query.topic.as_str(), query.partition));
+        let unconfirmed = service.confirm_partitions(named.collect()).await;
+        let mut answers = service.find_offsets(queries, reach).await;
+        for answer in &mut answers {
+            unconfirmed.make_retriable(&answer.topic, answer.partition, &mut answer.error);
+        }
         Ok(Response::new(AdminListOffsetsResponse { answers }))
     }
 
@@ -701,8 +727,9 @@ impl Admin for AdminService {
         let service = self.service(&request);
         service.known_view()?;
         let reach = self.reach(&request);
+        let confirmation = Confirmation::of_request(reach, request.metadata());
         let listed = service
-            .list_every_transaction(request.into_inner(), reach)
+            .list_every_transaction(request.into_inner(), reach, confirmation)
             .await?;
         Ok(Response::new(listed))
     }

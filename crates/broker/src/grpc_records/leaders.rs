@@ -50,6 +50,10 @@ pub(super) async fn read(service: &Service, grant: Grant, read: Read) -> Result<
         };
         match found.unwrap_or(Err(ErrorCode::LeaderNotAvailable)) {
             Err(error) if error.is_retriable() && Instant::now() < deadline => sleep(PAUSE).await,
+            // This broker knows the partition, so the leader may only lag.
+            Err(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => {
+                return Err(ErrorCode::LeaderNotAvailable);
+            }
             found => return found,
         }
     }

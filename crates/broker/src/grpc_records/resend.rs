@@ -8,7 +8,7 @@ use replication::Isolation;
 use tonic::{Request, Status};
 
 use super::batches::Sequence;
-use super::fetch::{Undecodable, open_walk, topic_to_read};
+use super::fetch::{Undecodable, confirmed_view, open_walk, topic_to_read};
 use super::partitioner::Partitioner;
 use super::write::{append_once, topic_to_write};
 use super::{RecordsService, deadline, leaders, status, within_quota};
@@ -40,7 +40,7 @@ impl RecordsService {
         } else {
             &request.to_topic
         };
-        let (topic, grant) = topic_to_write(&service, to).await?;
+        let (topic, grant) = topic_to_write(&service, to, request.to_partition).await?;
         let partition = match (request.to_partition, &record.key) {
             (Some(partition), _) => PartitionIndex(partition),
             (None, Some(key)) => Partitioner::of_key(&topic, key),
@@ -70,7 +70,7 @@ impl RecordsService {
 }
 
 async fn find(service: &Service, request: &ResendRequest) -> Result<StoredRecord, Status> {
-    let view = service.known_view()?;
+    let view = confirmed_view(service, &request.topic, Some(request.partition)).await?;
     let topic = topic_to_read(&view, &request.topic)?;
     let grant: Grant = topic.grant;
     let there = leaders::Read {

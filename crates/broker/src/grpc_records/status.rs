@@ -6,6 +6,7 @@ use protocol::ErrorCode;
 use protocol::grpc::v1::KafkaError;
 use tonic::{Code, Status};
 
+use crate::controller_client::MetadataUnconfirmed;
 use crate::peers::{code_of, kafka_error};
 
 /// A status travels in headers, and its sentence may quote what the client sent.
@@ -58,6 +59,12 @@ pub(super) fn of(error: &KafkaError) -> Status {
 /// The status for an error of this broker's own.
 pub(super) fn refused(code: ErrorCode, why: impl Into<String>) -> Status {
     of(&kafka_error(code, why))
+}
+
+impl From<MetadataUnconfirmed> for Status {
+    fn from(error: MetadataUnconfirmed) -> Self {
+        of(&error.into())
+    }
 }
 
 /// The Kafka error that a status stands for, where it does.

@@ -21,6 +21,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use super::batches::{self, Placed, Sequence};
+use super::fetch::confirmed_view;
 use super::partitioner::Partitioner;
 use super::producers::Producer;
 use super::{RecordsService, status};
@@ -70,7 +71,8 @@ impl RecordsService {
         writing: Writing,
         producer: &mut Option<Producer>,
     ) -> Result<Vec<ProducedRecord>, Status> {
-        let topic = timeout_at(writing.deadline, topic_to_write(service, &writing.topic));
+        let last = writing.records.iter().filter_map(|record| record.partition).max();
+        let topic = timeout_at(writing.deadline, topic_to_write(service, &writing.topic, last));
         let (topic, grant) = topic.await.unwrap_or_else(|_| {
             let why = format!("topic {} was not there in time", writing.topic);
             Err(status::refused(ErrorCode::LeaderNotAvailable, why))
@@ -124,8 +126,12 @@ impl RecordsService {
     }
 }
 
-/// The topic, which is created where that is allowed.
-pub(super) async fn topic_to_write(service: &Service, name: &str) -> Result<(Arc<Topic>, Grant), Status> {
+/// The topic, which is created where that is allowed. `last` is the highest partition that the request names.
+pub(super) async fn topic_to_write(
+    service: &Service,
+    name: &str,
+    last: Option<i32>,
+) -> Result<(Arc<Topic>, Grant), Status> {
     let valid = TopicName::new(name)
         .map_err(|error| status::refused(ErrorCode::InvalidTopicException, error.to_string()))?;
     if valid.is_internal() {
@@ -136,7 +142,8 @@ pub(super) async fn topic_to_write(service: &Service, name: &str) -> Result<(Arc
         let found = view.topic_named(name, Operation::Write)?;
         Ok((Arc::clone(found.topic()), found.grant))
     };
-    match find(&service.known_view()?) {
+    let found = find(&confirmed_view(service, name, last).await?);
+    match found {
         Err(ErrorCode::UnknownTopicOrPartition) => {}
         Err(error) => return Err(status::refused(error, "not authorized to write to the topic")),
         Ok(found) => return Ok(found),

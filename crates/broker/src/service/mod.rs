@@ -44,7 +44,7 @@ pub(crate) use cluster::NoMetadataYet;
 pub(crate) use configs::NotDescribed;
 pub(crate) use coordinators::Coordinated;
 pub(crate) use credentials::ScramLogin;
-pub(crate) use every_transaction::EveryTransaction;
+pub(crate) use every_transaction::{Confirmation, EveryTransaction};
 pub(crate) use fetch::{FetchOptions, FetchPartition, FetchTopic, Read};
 pub(crate) use groups::mismatch;
 pub(crate) use log_directories::NotRemoved;

@@ -37,14 +37,15 @@ impl Service {
             let partitions = topic.partitions.iter();
             partitions.map(|partition| (topic.name.as_str(), partition.partition_index))
         });
-        let allowed = self.catch_up_with(allowed, named.collect()).await;
+        let unconfirmed = self.catch_up_with(allowed, named.collect()).await;
         let view = self.view();
         let mut response: Vec<TxnOffsetCommitResponseTopic> = Vec::with_capacity(request.topics.len());
         for topic in &mut request.topics {
             let mut answers = Vec::with_capacity(topic.partitions.len());
             topic.partitions.retain(|partition| {
                 let index = partition.partition_index;
-                let found = allowed.and_then(|_| exists(&view, &topic.name, index, Operation::Read));
+                let confirmed = allowed.and_then(|_| unconfirmed.check(&topic.name, index));
+                let found = confirmed.and_then(|()| exists(&view, &topic.name, index, Operation::Read));
                 let answer = TxnOffsetCommitResponsePartition::default()
                     .with_partition_index(index)
                     .with_error_code(found.err().map_or(0, ErrorCode::code));

@@ -12,6 +12,8 @@ impl GroupReply {
             Self::Sync(reply) => is_final(reply.error_code),
             Self::Heartbeat(reply) => is_final(reply.error_code),
             Self::ConsumerHeartbeat(reply) => is_final(reply.error_code),
+            // Every classic group gets this error. Clients go on with DescribeGroups, whose response is the final one.
+            Self::DescribeConsumer(reply) if reply.error_code == ErrorCode::GroupIdNotFound.code() => false,
             Self::DescribeConsumer(reply) => is_final(reply.error_code),
             Self::Delete(reply) => is_final(reply.error_code),
             Self::FetchOffsets(reply) => is_final(reply.error_code),
@@ -53,8 +55,19 @@ mod tests {
     use kafka_protocol::messages::offset_commit_request::{
         OffsetCommitRequestPartition, OffsetCommitRequestTopic,
     };
+    use kafka_protocol::protocol::StrBytes;
 
     use super::*;
+    use crate::group::GroupRequest;
+
+    #[test]
+    fn only_the_last_step_of_describing_an_unknown_group_is_final() {
+        let group = || StrBytes::from_static_str("g").into();
+        let is_final =
+            |request: GroupRequest| request.refused(6, ErrorCode::GroupIdNotFound).has_final_error();
+        assert!(!is_final(GroupRequest::DescribeConsumer(group())));
+        assert!(is_final(GroupRequest::Describe(group())));
+    }
 
     #[test]
     fn errors_that_end_a_membership_are_final_wherever_they_stand() {

@@ -53,7 +53,8 @@ impl RecordsService {
         let of_client = deadline::of_client(request.metadata());
         let service = self.service(&request);
         let request = request.into_inner();
-        let view = service.known_view()?;
+        let last = request.partitions.iter().map(|wanted| wanted.partition).max();
+        let view = confirmed_view(&service, &request.topic, last).await?;
         let topic = topic_to_read(&view, &request.topic)?;
         let starts = starts(&request, &topic)?;
         let deadline = deadline::of_attempt(None, of_client);
@@ -78,6 +79,19 @@ impl RecordsService {
         tokio::spawn(reader.run(self.stop.clone()));
         Ok(ReceiverStream::new(stream))
     }
+}
+
+/// A view that lacks `topic`, or one of its partitions up to `last`, only if the cluster does. UNAVAILABLE if this broker
+/// lacks one and cannot confirm that.
+pub(super) async fn confirmed_view(
+    service: &Service,
+    topic: &str,
+    last: Option<i32>,
+) -> Result<View, Status> {
+    service.known_view()?;
+    let partition = (topic, last.unwrap_or(0).max(0));
+    service.confirm_partitions(vec![partition]).await.check_all()?;
+    Ok(service.view())
 }
 
 /// The topic, if the caller may read it.

@@ -99,7 +99,8 @@ impl RecordsService {
         let deadline = deadline::of_attempt(None, deadline::of_client(request.metadata()));
         let service = self.service(&request);
         let request = request.into_inner();
-        let view = service.known_view()?;
+        let last = request.ranges.iter().map(|range| range.partition).max();
+        let view = fetch::confirmed_view(&service, &request.topic, last).await?;
         let topic = fetch::topic_to_read(&view, &request.topic)?;
         let filter = RecordFilter::parse(&request.filter);
         let filter = filter.map_err(|error| status::refused(ErrorCode::InvalidRequest, error.to_string()))?;

@@ -14,7 +14,7 @@ use protocol::grpc::v1::{
 };
 use tonic::Response;
 
-use super::{ANSWER, EveryTransaction};
+use super::{ANSWER, Confirmation, EveryTransaction};
 use crate::service::Reach;
 
 /// By so much a transaction may outlast the longest timeout: coordinators look for them now and then, and markers
@@ -172,7 +172,7 @@ impl EveryTransaction<'_> {
             states: Vec::new(),
             producer_ids,
         };
-        let listed = self.list(request, Reach::Cluster).await;
+        let listed = self.list(request, Reach::Cluster, Confirmation::Controller).await;
         let listed = listed.map_err(|status| vec![status.message().to_owned()])?;
         if !listed.unavailable.is_empty() {
             return Err(listed.unavailable);

@@ -6,11 +6,53 @@ use coordinator::transaction::{ListFilter, Status as TransactionStatus};
 use protocol::grpc::v1::{ListTransactionsRequest, ListTransactionsResponse, TransactionSummary};
 use protocol::{BrokerId, ProducerId, TRANSACTION_STATE};
 use tokio::time::{Instant, sleep};
-use tonic::{Response, Status};
+use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::{Request, Response, Status};
 
 use super::{ANSWER, EveryTransaction, PATIENCE, PAUSE, coordinators};
+use crate::controller_client::MetadataUnconfirmed;
 use crate::coordinators::transactions_served;
 use crate::service::Reach;
+use crate::session::ImageStore;
+
+/// The header by which a broker passes [`Confirmation::Heartbeats`] on to another. Older brokers ignore it.
+const HEARTBEATS_SUFFICE: &str = "ottla-heartbeats-suffice";
+
+/// How brokers make sure that they know the current coordinators before they call a list complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Confirmation {
+    /// By the controller, for callers that act on a transaction's absence.
+    Controller,
+    /// By recent heartbeat responses, and by the controller only in doubt. For lists that are only displayed.
+    Heartbeats,
+}
+
+impl Confirmation {
+    /// What the sender of a request needs.
+    pub(crate) fn of_request(reach: Reach, headers: &MetadataMap) -> Self {
+        if reach == Reach::Here && !headers.contains_key(HEARTBEATS_SUFFICE) {
+            Self::Controller
+        } else {
+            Self::Heartbeats
+        }
+    }
+
+    fn pass_on<T>(self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if self == Self::Heartbeats {
+            request
+                .metadata_mut()
+                .insert(HEARTBEATS_SUFFICE, MetadataValue::from_static("1"));
+        }
+        request
+    }
+
+    fn needs_controller(self, images: &ImageStore) -> bool {
+        self == Self::Controller
+            || !images.is_in_contact()
+            || coordinators(&images.current()) != coordinators(&images.received())
+    }
+}
 
 impl EveryTransaction<'_> {
     /// What passes the filters; an error where one of them names what is not there.
@@ -18,10 +60,11 @@ impl EveryTransaction<'_> {
         self,
         request: ListTransactionsRequest,
         reach: Reach,
+        confirmation: Confirmation,
     ) -> Result<ListTransactionsResponse, Status> {
         let filter = filter(&request)?;
         if reach == Reach::Here {
-            return Ok(self.list_transactions_here(filter).await);
+            return Ok(self.list_transactions_here(filter, confirmation).await);
         }
         if transactions_served(&self.0.images.current()).is_err() {
             let why = "this cluster has no transactions before `ottla features upgrade`";
@@ -32,7 +75,7 @@ impl EveryTransaction<'_> {
             let image = self.0.images.current();
             let asked = image
                 .live_brokers()
-                .map(|broker| self.list_transactions_of(broker.id, request.clone()));
+                .map(|broker| self.list_transactions_of(broker.id, request.clone(), confirmation));
             let answers = futures::future::join_all(asked).await;
             let asked_of = coordinators(&image);
             let mut all = merged(answers);
@@ -45,7 +88,7 @@ impl EveryTransaction<'_> {
                 ));
             }
             // A lagging image may lack the broker that coordinates by now.
-            if let Err(error) = self.0.controller.current_image().await {
+            if let Err(error) = self.confirm_coordinators(confirmation).await {
                 all.unavailable
                     .push(format!("broker {}: {error}", self.0.config.node_id));
             }
@@ -54,22 +97,35 @@ impl EveryTransaction<'_> {
                 all.unavailable.push(moved.to_owned());
             }
             if all.unavailable.is_empty() || Instant::now() >= deadline {
+                all.unavailable.sort();
+                all.unavailable.dedup();
                 return Ok(all);
             }
             sleep(PAUSE).await;
         }
     }
 
+    async fn confirm_coordinators(self, confirmation: Confirmation) -> Result<(), MetadataUnconfirmed> {
+        if confirmation.needs_controller(&self.0.images) {
+            self.0.controller.current_image().await?;
+        }
+        Ok(())
+    }
+
     async fn list_transactions_of(
         self,
         id: BrokerId,
         request: ListTransactionsRequest,
+        confirmation: Confirmation,
     ) -> ListTransactionsResponse {
         let reply = if id == self.0.config.node_id {
-            self.list_all_here(&request).await
+            self.list_all_here(&request, confirmation).await
         } else {
             match self.0.peers.admin(id, ANSWER).await {
-                Ok(mut peer) => peer.list_transactions(request).await.map(Response::into_inner),
+                Ok(mut peer) => {
+                    let reply = peer.list_transactions(confirmation.pass_on(request)).await;
+                    reply.map(Response::into_inner)
+                }
                 Err(status) => Err(status),
             }
         };
@@ -82,14 +138,19 @@ impl EveryTransaction<'_> {
     async fn list_all_here(
         self,
         request: &ListTransactionsRequest,
+        confirmation: Confirmation,
     ) -> Result<ListTransactionsResponse, Status> {
-        Ok(self.list_transactions_here(filter(request)?).await)
+        Ok(self.list_transactions_here(filter(request)?, confirmation).await)
     }
 
-    async fn list_transactions_here(self, filter: ListFilter) -> ListTransactionsResponse {
+    async fn list_transactions_here(
+        self,
+        filter: ListFilter,
+        confirmation: Confirmation,
+    ) -> ListTransactionsResponse {
         let me = self.0.config.node_id;
         // A transaction that nobody lists counts as hanging, so this broker must know every shard that it was given.
-        let lag = self.0.controller.current_image().await.err();
+        let lag = self.confirm_coordinators(confirmation).await.err();
         match self.0.transactions.list(filter).await {
             Ok(listed) => ListTransactionsResponse {
                 transactions: listed
@@ -149,7 +210,40 @@ fn filter(request: &ListTransactionsRequest) -> Result<ListFilter, Status> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::service::catch_up::tests::image;
+    use crate::session::SessionTimings;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_displayed_list_needs_the_controller_only_in_doubt() {
+        let images = ImageStore::new();
+        images.publish(image(1, &[]));
+        assert!(
+            Confirmation::Heartbeats.needs_controller(&images),
+            "no heartbeat yet"
+        );
+        images.note_contact(SessionTimings {
+            heartbeat: Duration::from_secs(1),
+            timeout: Duration::from_secs(60),
+        });
+        assert!(!Confirmation::Heartbeats.needs_controller(&images));
+        assert!(Confirmation::Controller.needs_controller(&images));
+        images.receive(&image(2, &[(TRANSACTION_STATE, 7)]));
+        assert!(
+            Confirmation::Heartbeats.needs_controller(&images),
+            "new coordinators"
+        );
+
+        for confirmation in [Confirmation::Controller, Confirmation::Heartbeats] {
+            let passed_on = confirmation.pass_on(());
+            assert_eq!(
+                Confirmation::of_request(Reach::Here, passed_on.metadata()),
+                confirmation
+            );
+        }
+    }
 
     #[test]
     fn a_state_that_there_is_not_is_refused() {

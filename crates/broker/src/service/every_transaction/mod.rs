@@ -21,6 +21,7 @@ use security::acl::Operation;
 
 use tonic::Status;
 
+pub(crate) use self::list::Confirmation;
 use super::{Reach, Service};
 use crate::context::BrokerContext;
 use crate::peers::kafka_error;
@@ -42,9 +43,12 @@ impl Service {
         &self,
         request: ListTransactionsRequest,
         reach: Reach,
+        confirmation: Confirmation,
     ) -> Result<ListTransactionsResponse, Status> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
-        EveryTransaction(self.broker(grant)).list(request, reach).await
+        EveryTransaction(self.broker(grant))
+            .list(request, reach, confirmation)
+            .await
     }
 
     /// One transactional id, from its coordinator.

@@ -92,6 +92,9 @@ impl Service {
             self.note_change("delete group", [group.as_str()]);
         }
         let caller = self.member(api_version);
+        if matches!(asked, GroupRequest::FetchOffsets { .. }) {
+            return self.fetch_current_offsets(grant, caller, asked).await;
+        }
         self.broker(grant).groups.call(caller, asked).await
     }
 

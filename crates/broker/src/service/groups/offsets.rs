@@ -41,14 +41,15 @@ impl Service {
             let partitions = topic.partitions.iter();
             partitions.map(|partition| (topic.name.as_str(), partition.partition_index))
         });
-        let of_group = self.catch_up_with(of_group, named.collect()).await;
+        let unconfirmed = self.catch_up_with(of_group, named.collect()).await;
         let view = self.view();
         let mut response: Vec<OffsetCommitResponseTopic> = Vec::with_capacity(request.topics.len());
         for topic in &mut request.topics {
             let mut answers = Vec::with_capacity(topic.partitions.len());
             topic.partitions.retain(|partition| {
                 let index = partition.partition_index;
-                let found = of_group.and_then(|_| exists(&view, &topic.name, index, Operation::Read));
+                let confirmed = of_group.and_then(|_| unconfirmed.check(&topic.name, index));
+                let found = confirmed.and_then(|()| exists(&view, &topic.name, index, Operation::Read));
                 let answer = OffsetCommitResponsePartition::default()
                     .with_partition_index(index)
                     .with_error_code(found.err().map_or(0, ErrorCode::code));
@@ -92,7 +93,10 @@ impl Service {
             let partitions = topic.partitions.iter();
             partitions.map(|partition| (topic.name.as_str(), partition.partition_index))
         });
-        if let Err(error) = self.catch_up_with(of_group, named.collect()).await {
+        let confirmed = self.catch_up_with(of_group, named.collect()).await.check_all();
+        // Clients retry this request only after an error of the whole group.
+        if let Err(error) = of_group.and_then(|_| confirmed.map_err(|_| ErrorCode::CoordinatorLoadInProgress))
+        {
             return OffsetDeleteResponse::default().with_error_code(error.code());
         }
         let view = self.view();

@@ -22,6 +22,7 @@ use tonic::{Code, ConnectError, Response, Status};
 
 use super::repeated::{Answering, may_find_it, unavailable};
 use super::search::Coordinator;
+use crate::controller_client::MetadataUnconfirmed;
 use crate::coordinators::coordinator_of;
 use crate::peers::{code_of, kafka_error};
 use crate::service::Service;
@@ -236,12 +237,7 @@ impl Service {
         check_commit(request)?;
         let named = request.offsets.iter();
         let named = named.map(|offset| (offset.topic.as_str(), offset.partition));
-        if let Err(error) = self.catch_up_with(Ok(Grant::FREE), named.collect()).await {
-            return Err(kafka_error(
-                error,
-                "the coordinator's metadata lags; retry in a moment",
-            ));
-        }
+        let unconfirmed = self.catch_up_with(Ok(Grant::FREE), named.collect()).await;
         let image = self.image();
         // The same code for an offset would say that the group was lost over it.
         if coordinator_of(&image, &request.group_id) != Some(self.broker_id()) {
@@ -252,7 +248,12 @@ impl Service {
         let refused: Vec<Option<KafkaError>> = request
             .offsets
             .iter()
-            .map(|offset| refusal_of(&image, offset))
+            .map(
+                |offset| match unconfirmed.check(&offset.topic, offset.partition) {
+                    Ok(()) => refusal_of(&image, offset),
+                    Err(error) => Some(kafka_error(error, MetadataUnconfirmed.to_string())),
+                },
+            )
             .collect();
         let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
         let accepted = request.offsets.iter().zip(&refused);
