@@ -53,7 +53,8 @@ impl Partition {
                     partition.append_sent(leader_epoch, previous, batches, high_watermark, &mut after);
                 // A full disk gets room only by following the log start.
                 if matches!(appended, Ok(()) | Err(ReplicaError::Exhausted)) {
-                    appended = appended.and(partition.follow_log_start(log_start));
+                    let followed = partition.follow_log_start(log_start);
+                    appended = appended.and(followed);
                 }
                 Some(Box::new(move |blocking| {
                     // First: the stream has nothing to tell its leader before, and wakes once for both.
