@@ -12,6 +12,8 @@ pub struct AssignmentOrigin {
     pub reason: v1::MoveReason,
     /// Brokers that an operator named. It may list brokers that have been replaced since.
     pub pinned: Vec<BrokerId>,
+    /// Pinned brokers that were already drained when the operator named them. That drain leaves their replicas alone.
+    pub named_while_drained: Vec<BrokerId>,
 }
 
 impl AssignmentOrigin {
@@ -20,6 +22,7 @@ impl AssignmentOrigin {
         v1::AssignmentOrigin {
             reason: self.reason.into(),
             pinned: records::broker_ids(&self.pinned).ids,
+            named_while_drained: records::broker_ids(&self.named_while_drained).ids,
         }
     }
 
@@ -28,6 +31,7 @@ impl AssignmentOrigin {
         Self {
             reason: record.reason(),
             pinned: record.pinned.iter().copied().map(BrokerId).collect(),
+            named_while_drained: record.named_while_drained.iter().copied().map(BrokerId).collect(),
         }
     }
 }

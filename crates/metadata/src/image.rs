@@ -239,7 +239,7 @@ pub struct ClusterImage {
     pub partitions_by_broker: OrdMap<BrokerId, OrdSet<TopicPartition>>,
     /// Partitions whose replicas are being exchanged.
     pub reassigned: OrdSet<TopicPartition>,
-    /// Who chose the replicas of partitions that have been reassigned. Older controllers record none.
+    /// Who chose each partition's replicas. Older controllers record none.
     pub assignment_origins: OrdMap<TopicPartition, AssignmentOrigin>,
     /// How much brokers and directories hold.
     pub replica_counts: ReplicaCounts,

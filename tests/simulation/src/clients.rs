@@ -204,7 +204,19 @@ fn create(active: &mut Active, number: u64, context: &mut Context) {
     let mut fresh = || id;
     active.decide(
         context,
-        |view| decisions::create_topics(view, &request, 0, &mut fresh),
+        |view| {
+            let mut outcome = decisions::create_topics(view, &request, 0, &mut fresh);
+            // The assignment stands for the controller's own placement, which the balancer may change.
+            for made in &mut outcome.records {
+                if let Some(protocol::grpc::v1::metadata_record::Record::Partition(partition)) =
+                    &mut made.record
+                    && let Some(origin) = &mut partition.origin
+                {
+                    origin.pinned.clear();
+                }
+            }
+            outcome
+        },
         |_| Waiting::Nobody,
     );
 }

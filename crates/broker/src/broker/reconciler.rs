@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metadata::ClusterImage;
-use protocol::grpc::v1::{DirectorySpace, InternalHello};
+use protocol::grpc::v1::{DirectorySpace, InternalHello, SizedReplica};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
 use replication::ReplicaManager;
 use replication::streams::LocalBroker;
@@ -22,6 +22,9 @@ use super::recovered::FailedOnce;
 use crate::clock::{self, ClusterClock};
 use crate::identity::NodeIdentity;
 use crate::session::ImageConsumer;
+
+/// Strays that a heartbeat reports per log directory. The controller counts the others as used space.
+const REPORTED_STRAYS: usize = 100;
 
 /// Applies images to the replicas.
 pub(super) struct Reconciler {
@@ -94,11 +97,23 @@ impl ImageConsumer for Reconciler {
     }
 
     fn directory_space(&self) -> Vec<DirectorySpace> {
+        let sized = |(tp, bytes): (TopicPartition, u64)| SizedReplica {
+            topic_id: tp.topic_id.to_vec().into(),
+            partition: tp.partition.get(),
+            bytes,
+        };
         let directories = self.logs.space_above_reserve().into_iter();
         let space = directories.map(|(id, space)| DirectorySpace {
             directory_id: id.to_vec().into(),
             total_bytes: space.total_bytes,
             usable_bytes: space.usable_bytes,
+            device: self.logs.device_of(id),
+            strays: self
+                .logs
+                .reusable_strays(id, REPORTED_STRAYS)
+                .into_iter()
+                .map(sized)
+                .collect(),
         });
         space.collect()
     }

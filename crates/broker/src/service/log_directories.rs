@@ -7,7 +7,7 @@ use metadata::ClusterImage;
 use protocol::{ErrorCode, PartitionIndex, TopicId, TopicName, TopicPartition};
 use replication::LogDirectory;
 use security::acl::Operation;
-use storage::{AsideLog, RemoveAsideError};
+use storage::{AsideLog, AsideReason, RemoveAsideError};
 use tokio::time::Instant;
 
 use super::Service;
@@ -65,7 +65,7 @@ impl Service {
         self.note_change("remove what lies aside", [name.as_str()]);
         let logs = Arc::clone(&self.broker(grant).logs);
         if let Some(log) = logs.aside().into_iter().find(|log| log.name == name)
-            && let Some(why) = is_needed(log.topic_id.zip(log.partition), &self.image())
+            && let Some(why) = is_needed(log.topic_id.zip(log.partition), log.reason, &self.image())
         {
             return Err(NotRemoved::Needed { name, why });
         }
@@ -75,15 +75,22 @@ impl Service {
 
 /// Why a copy that lies aside may not be removed: the metadata has its partition, and not every replica that it
 /// should have is in sync. What lies here may be all that is left of it.
-fn is_needed(partition: Option<(TopicId, PartitionIndex)>, image: &ClusterImage) -> Option<String> {
+///
+/// A copy that was reassigned away only needs the partition to have a leader, which has every committed record. Such a
+/// copy may take up the very space that the partition needs to become fully replicated.
+fn is_needed(
+    partition: Option<(TopicId, PartitionIndex)>,
+    reason: AsideReason,
+    image: &ClusterImage,
+) -> Option<String> {
     if image.offset.is_none() {
         return Some("this broker has not heard yet which topics there are".to_owned());
     }
     let (topic_id, index) = partition?;
     let tp = TopicPartition::new(topic_id, index);
     let (topic, partition) = (image.topics.get(&tp.topic_id)?, image.partition(tp)?);
-    let whole = partition.leader.is_some() && partition.isr.len() == partition.replicas.len();
-    (!whole).then(|| {
+    let is_replicated = reason == AsideReason::Reassigned || partition.isr.len() == partition.replicas.len();
+    (partition.leader.is_none() || !is_replicated).then(|| {
         format!(
             "topic {} exists, and only {} of the {} replicas of its partition {} are in sync. Remove the copy once \
              all are, or delete the topic",
@@ -126,7 +133,16 @@ mod tests {
     }
 
     #[test]
+    fn a_reassigned_copy_can_be_removed_while_the_partition_has_a_leader() {
+        let (topic, one) = (TopicId::random(), BrokerId(1));
+        let why = |image| is_needed(Some((topic, PartitionIndex(0))), AsideReason::Reassigned, &image);
+        assert_eq!(why(image(topic, Some(one), &[one])), None);
+        assert!(why(image(topic, None, &[])).is_some());
+    }
+
+    #[test]
     fn a_copy_stays_while_its_partition_may_need_it() {
+        let is_needed = |copy, image: &ClusterImage| is_needed(copy, AsideReason::UnknownToMetadata, image);
         let (topic, other) = (TopicId::random(), TopicId::random());
         let (one, two) = (BrokerId(1), BrokerId(2));
         let copy = Some((topic, PartitionIndex(0)));

@@ -27,6 +27,11 @@ struct BrokerUsage {
     /// Very small replicas are left out.
     replicas: HashMap<TopicPartition, u64>,
     directories: BTreeMap<DirectoryId, Space>,
+    /// Strays that the broker uses again if their partition is assigned to it.
+    strays: HashMap<(TopicPartition, DirectoryId), u64>,
+    /// Strays that were reported since replica sizes last were. One that has become a replica again is in neither
+    /// `strays` nor `replicas` until the next sizes arrive.
+    recent_strays: HashMap<TopicPartition, u64>,
 }
 
 /// The disk of one log directory, in bytes.
@@ -38,6 +43,7 @@ pub(super) struct Space {
     /// `usable` when replica sizes were last reported. Sizes arrive less often than free space, so comparing them
     /// with `usable` would count the bytes copied since then twice.
     pub(super) usable_with_sizes: u64,
+    device: Option<u64>,
 }
 
 static UNKNOWN: LazyLock<DiskUsage> = LazyLock::new(DiskUsage::default);
@@ -71,10 +77,12 @@ impl DiskUsage {
                 total: reported.total_bytes,
                 usable: reported.usable_bytes,
                 usable_with_sizes: earlier.map_or(reported.usable_bytes, |space| space.usable_with_sizes),
+                device: reported.device,
             };
             Some((id, space))
         });
         usage.directories = directories.collect();
+        usage.update_strays(heartbeat);
     }
 
     /// Whether every live broker has reported. One that never does is fenced after the session timeout.
@@ -85,6 +93,33 @@ impl DiskUsage {
 
     pub(super) fn space(&self, broker: BrokerId, directory: DirectoryId) -> Option<Space> {
         self.brokers.get(&broker)?.directories.get(&directory).copied()
+    }
+
+    /// Identifies the directory's file system by the first of the broker's directories on it.
+    pub(super) fn file_system(&self, broker: BrokerId, directory: DirectoryId) -> DirectoryId {
+        let first = || {
+            let directories = &self.brokers.get(&broker)?.directories;
+            let device = directories.get(&directory)?.device?;
+            let (&first, _) = directories
+                .iter()
+                .find(|(_, space)| space.device == Some(device))?;
+            Some(first)
+        };
+        first().unwrap_or(directory)
+    }
+
+    /// The bytes that a new replica in the directory would start with.
+    pub(super) fn stray_size(&self, broker: BrokerId, directory: DirectoryId, tp: TopicPartition) -> u64 {
+        let usage = self.brokers.get(&broker);
+        let size = usage.and_then(|usage| usage.strays.get(&(tp, directory)));
+        size.copied().unwrap_or(0)
+    }
+
+    /// The bytes that an assigned replica does not have to fetch any more.
+    pub(super) fn copied_size(&self, broker: BrokerId, tp: TopicPartition) -> u64 {
+        let usage = self.brokers.get(&broker);
+        let stray = usage.and_then(|usage| usage.recent_strays.get(&tp));
+        self.replica_size(broker, tp).max(stray.copied().unwrap_or(0))
     }
 
     pub(super) fn reports_space(&self, broker: BrokerId) -> bool {
@@ -132,6 +167,24 @@ impl DiskUsage {
 }
 
 impl BrokerUsage {
+    fn update_strays(&mut self, heartbeat: &Heartbeat) {
+        self.strays.clear();
+        if heartbeat.replica_bytes.is_some() {
+            self.recent_strays.clear();
+        }
+        for reported in &heartbeat.log_dir_space {
+            let directory = DirectoryId::from_slice(&reported.directory_id);
+            for stray in &reported.strays {
+                let Some((directory, topic_id)) = directory.zip(TopicId::from_slice(&stray.topic_id)) else {
+                    continue;
+                };
+                let tp = TopicPartition::new(topic_id, PartitionIndex(stray.partition));
+                self.strays.insert((tp, directory), stray.bytes);
+                self.recent_strays.insert(tp, stray.bytes);
+            }
+        }
+    }
+
     fn update_sizes(&mut self, sizes: &ReplicaBytes, now: Now) {
         if sizes.anew {
             self.replicas.clear();

@@ -9,7 +9,10 @@ use metadata::{
 };
 use protocol::{BrokerId, features::REASSIGNMENT};
 
-use super::{DrainError, Outcome, View, partition_change::partitions_of};
+use super::{
+    DrainError, Outcome, View,
+    partition_change::{PartitionChange, partitions_of},
+};
 
 /// Topics that a refusal names.
 const NAMED: usize = 5;
@@ -51,10 +54,19 @@ pub fn drain(view: View<'_>, broker: BrokerId) -> Result<Outcome<()>, DrainError
             topics: format!("{}{more}", too_large.join(", ")),
         });
     }
-    Ok(Outcome {
-        records: vec![drained_record(broker, Some(()))],
-        reply: (),
-    })
+    // This drain is a later request than the reassignments that overrode an earlier one.
+    let end_override = |tp| {
+        let origin = view.image.assignment_origins.get(&tp);
+        let mut origin = origin
+            .filter(|origin| origin.named_while_drained.contains(&broker))?
+            .clone();
+        origin.named_while_drained.retain(|&id| id != broker);
+        let change = PartitionChange::of(view, tp)?.with_origin(origin);
+        change.record(|id| view.is_eligible(id))
+    };
+    let mut records = vec![drained_record(broker, Some(()))];
+    records.extend(partitions_of(view, broker).filter_map(end_override));
+    Ok(Outcome { records, reply: () })
 }
 
 /// Lets a drained broker take part again. What has left it stays where it is, until brokers are evened out.

@@ -155,9 +155,7 @@ pub enum ReassignmentError {
         wanted: usize,
     },
     /// There are not as many brokers.
-    #[error(
-        "a partition cannot have {0} replicas here: it takes as many brokers that are alive and have space for it"
-    )]
+    #[error("a partition cannot have {0} replicas here: it takes as many brokers that are alive")]
     Unplaceable(i32),
     /// A broker has no room.
     #[error(transparent)]

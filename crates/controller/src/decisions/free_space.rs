@@ -29,7 +29,7 @@ pub(super) enum Fit {
 #[derive(Debug)]
 pub(super) struct FreeSpace<'a> {
     view: View<'a>,
-    /// Bytes yet to be copied into each directory.
+    /// Bytes yet to be copied into each file system.
     pending: BTreeMap<(BrokerId, DirectoryId), u64>,
 }
 
@@ -61,7 +61,8 @@ impl<'a> FreeSpace<'a> {
     }
 
     pub(super) fn reserve(&mut self, broker: BrokerId, directory: DirectoryId, bytes: u64) {
-        let pending = self.pending.entry((broker, directory)).or_default();
+        let file_system = self.view.disks.file_system(broker, directory);
+        let pending = self.pending.entry((broker, file_system)).or_default();
         *pending = pending.saturating_add(bytes);
     }
 
@@ -78,9 +79,28 @@ impl<'a> FreeSpace<'a> {
         }
     }
 
-    /// How well it fits into the best of the broker's online directories.
-    pub(super) fn fit(&self, broker: BrokerId, size: u64) -> Fit {
-        let fits = self.directories(broker).map(|id| self.fit_in(broker, id, size));
+    /// The bytes that a new replica of the partition adds to the directory. A stray of it there is used again.
+    pub(super) fn needed(&self, broker: BrokerId, directory: DirectoryId, tp: TopicPartition) -> u64 {
+        let disks = self.view.disks;
+        let partition = self.view.image.partition(tp);
+        let size = partition.map_or(0, |partition| disks.partition_size(tp, partition));
+        size.saturating_sub(disks.stray_size(broker, directory, tp))
+    }
+
+    /// How well a new replica of the partition fits into the best of the broker's online directories.
+    pub(super) fn fit(&self, broker: BrokerId, tp: TopicPartition) -> Fit {
+        self.best_fit(broker, |directory| self.needed(broker, directory, tp))
+    }
+
+    /// Whether none of the broker's directories has space for even an empty replica.
+    pub(super) fn is_full(&self, broker: BrokerId) -> bool {
+        self.best_fit(broker, |_| 0) == Fit::TooLarge
+    }
+
+    fn best_fit(&self, broker: BrokerId, size: impl Fn(DirectoryId) -> u64) -> Fit {
+        let fits = self
+            .directories(broker)
+            .map(|id| self.fit_in(broker, id, size(id)));
         fits.min().unwrap_or(Fit::Ample)
     }
 
@@ -95,7 +115,7 @@ impl<'a> FreeSpace<'a> {
             let (left, total) = self.left(broker, directory, size)?;
             Some(percent(left, total))
         };
-        match self.fit(to, size) {
+        match self.fit(to, tp) {
             Fit::Ample => true,
             Fit::TooLarge => false,
             Fit::Tight => {
@@ -118,7 +138,8 @@ impl<'a> FreeSpace<'a> {
     /// The usable bytes that a replica of `size` would leave, and the disk's size; `None` if they are unknown.
     fn left(&self, broker: BrokerId, directory: DirectoryId, size: u64) -> Option<(u64, u64)> {
         let space = self.view.disks.space(broker, directory)?;
-        let pending = self.pending.get(&(broker, directory)).copied().unwrap_or(0);
+        let file_system = self.view.disks.file_system(broker, directory);
+        let pending = self.pending.get(&(broker, file_system)).copied().unwrap_or(0);
         let needed = pending.saturating_add(size);
         let needed = needed.saturating_add(needed / SIZE_ERROR_DIVISOR);
         Some((space.usable.saturating_sub(needed), space.total))
@@ -126,9 +147,9 @@ impl<'a> FreeSpace<'a> {
 }
 
 /// New replicas of reassignments whose directory is full, or will be before the copy is complete. If several compete
-/// for a directory, operators' copies get the space first, and then the copies that are closest to completion.
+/// for a file system, operators' copies get the space first, and then the copies that are closest to completion.
 pub(super) fn copies_without_space(view: View<'_>) -> BTreeSet<(TopicPartition, BrokerId)> {
-    let mut by_directory: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let mut by_file_system: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for &tp in &view.image.reassigned {
         let Some(partition) = view.image.partition(tp) else {
             continue;
@@ -136,18 +157,18 @@ pub(super) fn copies_without_space(view: View<'_>) -> BTreeSet<(TopicPartition, 
         let origin = view.image.assignment_origins.get(&tp);
         let is_automatic = origin.is_some_and(|origin| origin.reason != MoveReason::Operator);
         for copy in pending_copies(view, tp).filter(|copy| partition.adding.contains(&copy.broker)) {
-            let copies = by_directory.entry((copy.broker, copy.directory)).or_default();
-            copies.push((is_automatic, copy.remaining, tp));
+            let file_system = view.disks.file_system(copy.broker, copy.directory);
+            let copies = by_file_system.entry((copy.broker, file_system)).or_default();
+            copies.push((is_automatic, copy.remaining, tp, copy.directory));
         }
     }
     let mut without_space = BTreeSet::new();
-    for ((broker, directory), mut copies) in by_directory {
+    for ((broker, file_system), mut copies) in by_file_system {
         copies.sort_unstable();
-        let is_full = view.disks.full.contains(broker, directory);
-        let space = view.disks.space(broker, directory);
+        let space = view.disks.space(broker, file_system);
         let mut usable = space.map_or(u64::MAX, |space| space.usable_with_sizes);
-        for (_, remaining, tp) in copies {
-            if is_full || remaining > usable {
+        for (_, remaining, tp, directory) in copies {
+            if view.disks.full.contains(broker, directory) || remaining > usable {
                 without_space.insert((tp, broker));
             }
             usable = usable.saturating_sub(remaining);
@@ -165,7 +186,7 @@ fn pending_copies(view: View<'_>, tp: TopicPartition) -> impl Iterator<Item = Pe
             .map(move |(&broker, &directory)| PendingCopy {
                 broker,
                 directory,
-                remaining: size.saturating_sub(view.disks.replica_size(broker, tp)),
+                remaining: size.saturating_sub(view.disks.copied_size(broker, tp)),
             })
     })
 }

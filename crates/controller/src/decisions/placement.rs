@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::configs::is_drained;
-use protocol::{BrokerId, DirectoryId};
+use protocol::{BrokerId, DirectoryId, TopicPartition};
 
 use super::{
     View,
@@ -87,7 +87,7 @@ impl<'a> Placer<'a> {
                     id: broker.id,
                     rack: broker.rack.clone(),
                     live: broker.is_eligible(),
-                    full: space.fit(broker.id, 0) == Fit::TooLarge,
+                    full: space.is_full(broker.id),
                     total: total(broker.id),
                 })
                 .collect(),
@@ -123,16 +123,16 @@ impl<'a> Placer<'a> {
             .collect())
     }
 
-    /// The replicas of a partition of `size` bytes that has `held` and is to have `count`, in their order; `None` if
-    /// too few live brokers have space for it.
+    /// The replicas of a partition that has `held` and is to have `count`, in their order; `None` if too few brokers
+    /// are alive. A broker without space for it is chosen only if there is no other.
     ///
     /// Replicas that are not `in_sync` are dropped first, then those that share a rack. A new one goes to a rack that the
     /// partition is not in yet, even if that rack's brokers are down, and there to the broker with the fewest replicas.
     pub fn resize(
         &mut self,
+        tp: TopicPartition,
         held: &[BrokerId],
         count: usize,
-        size: u64,
         in_sync: impl Fn(BrokerId) -> bool,
     ) -> Option<Vec<BrokerId>> {
         let mut replicas = held.to_vec();
@@ -148,20 +148,19 @@ impl<'a> Placer<'a> {
             replicas.retain(|&id| Some(id) != dropped);
         }
         while replicas.len() < count {
-            replicas.push(self.another(&replicas, size)?);
+            replicas.push(self.another(&replicas, tp)?);
         }
         Some(replicas)
     }
 
-    /// The best broker for one more replica of `size` bytes.
-    fn another(&mut self, replicas: &[BrokerId], size: u64) -> Option<BrokerId> {
+    /// The best broker for one more replica of the partition.
+    fn another(&mut self, replicas: &[BrokerId], tp: TopicPartition) -> Option<BrokerId> {
         let racks: BTreeSet<_> = replicas.iter().map(|&id| self.rack_of(id)).collect();
         let free: Vec<_> = self
             .brokers
             .iter()
             .filter(|broker| !replicas.contains(&broker.id))
-            .map(|broker| (broker, self.space.fit(broker.id, size)))
-            .filter(|(_, fit)| *fit != Fit::TooLarge)
+            .map(|broker| (broker, self.space.fit(broker.id, tp)))
             .collect();
         if !free.iter().any(|(broker, _)| broker.live) {
             return None;
@@ -169,7 +168,14 @@ impl<'a> Placer<'a> {
         let (best, _) = free.into_iter().min_by_key(|(broker, fit)| {
             let rack_taken = racks.contains(&broker.rack.as_deref());
             let chance = self.tie_break(broker.id);
-            (rack_taken, !broker.live, *fit, broker.total.replicas, chance)
+            (
+                *fit == Fit::TooLarge,
+                rack_taken,
+                !broker.live,
+                *fit,
+                broker.total.replicas,
+                chance,
+            )
         })?;
         let id = best.id;
         self.brokers
@@ -190,14 +196,15 @@ impl<'a> Placer<'a> {
         broker.rack.as_deref()
     }
 
-    /// Assigns a new replica of `size` bytes to one of the broker's online directories: among those where it fits
+    /// Assigns a new replica of the partition to one of the broker's online directories: among those where it fits
     /// best, the first with the fewest replicas, as in Kafka. The id of all zeroes if the broker has none.
-    pub fn directory(&mut self, broker: BrokerId, size: u64) -> DirectoryId {
+    pub fn directory(&mut self, broker: BrokerId, tp: TopicPartition) -> DirectoryId {
         let Some(filling) = self.directories.get_mut(&broker) else {
             return DirectoryId::ZERO;
         };
-        let directory = filling.take_best(|id| self.space.fit_in(broker, id, size));
-        self.space.reserve(broker, directory, size);
+        let space = &mut self.space;
+        let directory = filling.take_best(|id| space.fit_in(broker, id, space.needed(broker, id, tp)));
+        space.reserve(broker, directory, space.needed(broker, directory, tp));
         directory
     }
 

@@ -98,30 +98,49 @@ fn alter(
         .image
         .partition(tp)
         .ok_or(ReassignmentError::UnknownPartition)?;
+    let named = if wish.target.is_some() { &target[..] } else { &[] };
     if wish.target.is_some() {
-        check_named_brokers(view, partition, &target)?;
+        check_registered(view, &target)?;
     } else if partition.target() == target {
         return Ok(None);
     }
-    reassign(view, tp, &target, by_operator(pinned), placer)
+    reassign(view, tp, &target, by_operator(view, tp, pinned, named), placer)
 }
 
-fn by_operator(pinned: Vec<BrokerId>) -> AssignmentOrigin {
+/// The origin of an operator's request that names the brokers in `named`. Adding a replica to a drained broker
+/// overrides the drain; keeping one that is still there does not.
+fn by_operator(
+    view: View<'_>,
+    tp: TopicPartition,
+    pinned: Vec<BrokerId>,
+    named: &[BrokerId],
+) -> AssignmentOrigin {
+    let earlier = view.image.assignment_origins.get(&tp);
+    let target = view
+        .image
+        .partition(tp)
+        .map(|partition| partition.target())
+        .unwrap_or_default();
+    let overrides_drain = |id: &BrokerId| {
+        let is_added = named.contains(id) && !target.contains(id);
+        is_drained(view.image, *id)
+            && (is_added || earlier.is_some_and(|origin| origin.named_while_drained.contains(id)))
+    };
     AssignmentOrigin {
         reason: MoveReason::Operator,
+        named_while_drained: pinned.iter().copied().filter(overrides_drain).collect(),
         pinned,
     }
 }
 
-/// Lets the balancer move the partition's replicas again.
+/// Lets the balancer move the partition's replicas, also if it is not known who placed them.
 fn unpin(view: View<'_>, tp: TopicPartition) -> Result<Option<MetadataRecord>, ReassignmentError> {
     let change = PartitionChange::of(view, tp).ok_or(ReassignmentError::UnknownPartition)?;
-    let Some(origin) = view.image.assignment_origins.get(&tp) else {
-        return Ok(None);
-    };
+    let origin = view.image.assignment_origins.get(&tp);
     let unpinned = AssignmentOrigin {
-        reason: origin.reason,
+        reason: origin.map_or(MoveReason::Operator, |origin| origin.reason),
         pinned: Vec::new(),
+        named_while_drained: Vec::new(),
     };
     Ok(change.with_origin(unpinned).record(|id| view.is_eligible(id)))
 }
@@ -139,8 +158,7 @@ fn resized(
         .ok_or(ReassignmentError::UnknownPartition)?;
     let is_whole = |id| partition.isr.contains(&id);
     let count = usize::try_from(factor).ok().filter(|&count| count > 0);
-    let size = view.disks.partition_size(tp, partition);
-    let target = count.and_then(|count| placer.resize(&partition.target(), count, size, is_whole));
+    let target = count.and_then(|count| placer.resize(tp, &partition.target(), count, is_whole));
     target.ok_or(ReassignmentError::Unplaceable(factor))
 }
 
@@ -155,11 +173,10 @@ pub(super) fn reassign(
     check_level(view)?;
     let change = PartitionChange::of(view, tp).ok_or(ReassignmentError::UnknownPartition)?;
     check_target(view, change.old(), target)?;
-    let size = view.disks.partition_size(tp, change.old());
     let change = if change.old().target() == target {
         change
     } else {
-        change.reassigned_to(target, |broker| placer.directory(broker, size))
+        change.reassigned_to(target, |broker| placer.directory(broker, tp))
     };
     Ok(change.with_origin(origin).record(|id| view.is_eligible(id)))
 }
@@ -171,25 +188,14 @@ fn check_level(view: View<'_>) -> Result<(), ReassignmentError> {
     }
 }
 
-/// Rejects brokers that the balancer would replace at once. One that is down may be named, as in Kafka: it gets its
-/// copy when it is back.
-fn check_named_brokers(
-    view: View<'_>,
-    partition: &PartitionRegistration,
-    target: &[BrokerId],
-) -> Result<(), ReassignmentError> {
-    let reject = |why: String| Err(ReassignmentError::Assignment(why));
-    for &id in target {
-        if !view.image.brokers.contains_key(&id) {
-            return reject(format!("broker {id} is not registered"));
-        }
-        if is_drained(view.image, id) && !partition.target().contains(&id) {
-            return reject(format!(
-                "broker {id} is drained and takes no replicas; run `ottla brokers resume {id}` first"
-            ));
-        }
+/// A broker that is down may be named, as in Kafka: it gets its copy when it is back.
+fn check_registered(view: View<'_>, target: &[BrokerId]) -> Result<(), ReassignmentError> {
+    match target.iter().find(|id| !view.image.brokers.contains_key(*id)) {
+        Some(id) => Err(ReassignmentError::Assignment(format!(
+            "broker {id} is not registered"
+        ))),
+        None => Ok(()),
     }
-    Ok(())
 }
 
 fn check_target(
@@ -237,7 +243,7 @@ fn cancel(view: View<'_>, tp: TopicPartition) -> Result<Option<MetadataRecord>, 
     }
     Ok(change
         .with_original()
-        .with_origin(by_operator(original))
+        .with_origin(by_operator(view, tp, original, &[]))
         .record(|id| view.is_eligible(id)))
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use metadata::{
-    ClusterImage, ConfigResource, PartitionRegistration,
+    AssignmentOrigin, ClusterImage, ConfigResource, PartitionRegistration,
     configs::{Scope, TopicSettings, describe, min_insync_replicas, validate},
     records,
 };
@@ -11,7 +11,7 @@ use protocol::{
     BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicName, TopicPartition,
     grpc::v1::{
         ConfigEntry, CreatePartitionsRequest, CreateTopicsRequest, CreatedTopic, DeleteTopicsRequest,
-        DeletedTopic, MetadataRecord, NamedError, NewPartitions, NewTopic, RemoveTopicRecord,
+        DeletedTopic, MetadataRecord, MoveReason, NamedError, NewPartitions, NewTopic, RemoveTopicRecord,
         ReplicaAssignment, TopicRef, metadata_record::Record,
     },
 };
@@ -92,7 +92,8 @@ fn create_topic(
     );
     let configured = working.image.speculate(&made)?;
     TopicSettings::check(&configured, &name, working.view.defaults)?;
-    made.extend(working.partition_records(&configured, id, 0, &assignments));
+    let is_explicit = !wish.assignments.is_empty();
+    made.extend(working.partition_records(&configured, id, 0, &assignments, is_explicit));
     working.add(made, assignments.len())?;
     let described = describe(&working.image, &resource, working.view.defaults);
     Ok(CreatedTopic {
@@ -211,7 +212,8 @@ fn add_partitions(working: &mut Working<'_>, wish: &NewPartitions) -> Result<(),
     };
     working.check_room(&assignments)?;
     let image = working.image.clone();
-    let made = working.partition_records(&image, topic.id, present, &assignments);
+    let is_explicit = !wish.assignments.is_empty();
+    let made = working.partition_records(&image, topic.id, present, &assignments, is_explicit);
     working.add(made, more)
 }
 
@@ -415,23 +417,25 @@ impl<'a> Working<'a> {
     /// The records of new partitions from index `first` on, of a topic that is in `image` with its settings.
     /// Only live replicas begin in sync. Where they are fewer than `min.insync.replicas` the others begin in
     /// the ELR: nothing can be acknowledged before there are enough, so they lack nothing, and the partition
-    /// outlives the loss of the only live disk.
+    /// outlives the loss of the only live disk. Replicas that the request assigned explicitly are pinned.
     fn partition_records(
         &mut self,
         image: &ClusterImage,
         topic: TopicId,
         first: usize,
         assignments: &[Vec<BrokerId>],
+        is_explicit: bool,
     ) -> Vec<MetadataRecord> {
         let mut made = Vec::with_capacity(assignments.len());
         for (index, replicas) in (first..).zip(assignments) {
+            let tp = TopicPartition::new(topic, PartitionIndex(index as i32));
             let isr: Vec<_> = replicas
                 .iter()
                 .copied()
                 .filter(|&id| self.view.is_eligible(id))
                 .collect();
             let mut partition = PartitionRegistration {
-                directories: replicas.iter().map(|&id| self.placer.directory(id, 0)).collect(),
+                directories: replicas.iter().map(|&id| self.placer.directory(id, tp)).collect(),
                 replicas: replicas.clone(),
                 leader: isr.first().copied(),
                 isr,
@@ -449,8 +453,16 @@ impl<'a> Working<'a> {
                 let others = replicas.iter().filter(|id| !partition.isr.contains(id));
                 partition.elr = others.copied().collect();
             }
-            let tp = TopicPartition::new(topic, PartitionIndex(index as i32));
-            made.push(records::partition_record(tp, &partition));
+            let origin = AssignmentOrigin {
+                reason: MoveReason::Created,
+                pinned: if is_explicit { replicas.clone() } else { Vec::new() },
+                named_while_drained: Vec::new(),
+            };
+            let mut record = records::partition_record(tp, &partition);
+            if let Some(Record::Partition(created)) = &mut record.record {
+                created.origin = Some(origin.to_record());
+            }
+            made.push(record);
         }
         made
     }

@@ -206,8 +206,21 @@ impl Cluster {
         self.commit(outcome)
     }
 
-    /// Creates a topic of one partition on exactly these brokers.
+    /// Creates a topic of one partition on exactly these brokers, as if the controller had chosen them.
     pub(crate) fn create(
+        &mut self,
+        name: &str,
+        replicas: &[i32],
+        configs: &[(&str, &str)],
+    ) -> TopicPartition {
+        let tp = self.create_pinned(name, replicas, configs);
+        let origin = self.image.assignment_origins.get_mut(&tp);
+        origin.expect("a new partition has an origin").pinned.clear();
+        tp
+    }
+
+    /// Creates a topic of one partition with an explicit assignment.
+    pub(crate) fn create_pinned(
         &mut self,
         name: &str,
         replicas: &[i32],

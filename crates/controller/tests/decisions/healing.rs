@@ -70,6 +70,24 @@ impl World {
         assert_eq!(self.request(to_first(tp, target)), ErrorCode::None);
     }
 
+    fn unpin(&mut self, tp: TopicPartition) {
+        let unpin = AlterReassignment {
+            target: None,
+            unpin: true,
+            ..to_first(tp, &[])
+        };
+        assert_eq!(self.request(unpin), ErrorCode::None);
+    }
+
+    /// A heartbeat without replica sizes.
+    fn report_space(&mut self, id: i32, log_dir_space: Vec<DirectorySpace>) {
+        let heartbeat = Heartbeat {
+            log_dir_space,
+            ..Heartbeat::default()
+        };
+        self.cluster.disks.on_heartbeat(b(id), &heartbeat, self.now);
+    }
+
     /// A heartbeat of a broker with a disk of 100 GiB; sizes are in GiB.
     fn heartbeat(&mut self, id: i32, usable: u64, replicas: &[(TopicPartition, u64)]) {
         let sized = replicas.iter().map(|(tp, size)| SizedReplica {
@@ -87,6 +105,7 @@ impl World {
                 directory_id: dir(id as u128).to_vec().into(),
                 total_bytes: 100 * GIB,
                 usable_bytes: usable * GIB,
+                ..DirectorySpace::default()
             }],
             ..Heartbeat::default()
         };
@@ -426,14 +445,131 @@ fn a_replica_being_removed_stays_if_nothing_else_can_replace_a_lost_one() {
 }
 
 #[test]
-fn a_reassignment_to_a_drained_broker_is_rejected_rather_than_undone() {
-    let mut world = World::new(&[1, 2, 3], NO_RACK);
+fn a_reassignment_to_a_drained_broker_stands_until_a_later_request_or_failure() {
+    let endings: [fn(&mut World, TopicPartition); 3] = [
+        World::unpin,
+        |world, _| drop(world.lose(3)),
+        |world, _| {
+            let resumed = decisions::resume(world.cluster.view(), b(3));
+            world.cluster.commit(resumed);
+            world.drain(3);
+        },
+    ];
+    for end in endings {
+        let mut world = World::new(&[1, 2, 3], NO_RACK);
+        let tp = world.cluster.create("t", &[1, 2], &[]);
+        world.drain(3);
+        world.reassign(tp, &[1, 3]);
+        world.fail_over();
+        world.settle();
+        assert_eq!(world.target(tp), [1, 3]);
+        assert_eq!(world.stuck(), [(3, Obstacle::PinnedToDrained(b(3)))]);
+        end(&mut world, tp);
+        world.settle();
+        assert_eq!(world.target(tp), [1, 2]);
+    }
+}
+
+#[test]
+fn a_higher_replication_factor_that_needs_a_full_broker_is_accepted_and_reported() {
+    let mut world = World::new(&[1, 2], NO_RACK);
     let tp = world.cluster.create("t", &[1], &[]);
-    world.drain(3);
+    world.cluster.disks.full.tell(b(2), vec![dir(2)]);
+    let two = AlterReassignment {
+        target: None,
+        replication_factor: 2,
+        ..to_first(tp, &[])
+    };
+    assert_eq!(world.request(two), ErrorCode::None);
+    assert_eq!(world.tick(1_000), []);
     assert_eq!(
-        world.request(to_first(tp, &[3])),
-        ErrorCode::InvalidReplicaAssignment
+        (world.target(tp), world.stuck()),
+        (vec![1, 2], vec![(2, Obstacle::NoSpace)])
     );
+}
+
+#[test]
+fn rack_spread_leaves_explicit_and_unknown_placements_until_they_are_unpinned() {
+    let mut world = World::new(&[1, 2, 3, 4], THREE_RACKS);
+    let explicit = world.cluster.create_pinned("explicit", &[1, 4], &[]);
+    let old = world.cluster.create("old", &[1, 4], &[]);
+    world.cluster.image.assignment_origins.remove(&old);
+    world.fail_over();
+    assert_eq!(world.tick(1_000), []);
+    assert_eq!(world.stuck(), [(4, Obstacle::SharedRackUnknownOrigin)]);
+    world.unpin(explicit);
+    world.unpin(old);
+    world.settle();
+    assert_eq!((world.racks(explicit), world.racks(old)), (2, 2));
+}
+
+#[test]
+fn a_broker_with_only_leaderless_partitions_is_no_part_of_an_outage() {
+    let mut world = World::new(&[1, 2, 3, 4, 5], NO_RACK);
+    world.cluster.create("single", &[5], &[]);
+    let tp = world.cluster.create("t", &[1, 3], &[]);
+    world.lose(5);
+    world.fail_over();
+    assert_eq!(world.lose(3), [Reason::Recovery]);
+    assert!(!world.target(tp).contains(&3));
+}
+
+/// A directory on a disk of 100 GiB.
+fn space(directory: u128, usable_gib: u64) -> DirectorySpace {
+    DirectorySpace {
+        directory_id: dir(directory).to_vec().into(),
+        total_bytes: 100 * GIB,
+        usable_bytes: usable_gib * GIB,
+        ..DirectorySpace::default()
+    }
+}
+
+#[test]
+fn a_stray_of_the_partition_counts_as_already_copied() {
+    let mut world = World::new(&[1, 2, 3], NO_RACK);
+    let tp = world.cluster.create("t", &[1, 2], &[]);
+    world.heartbeat(1, 40, &[(tp, 60)]);
+    world.heartbeat(3, 30, &[]);
+    assert_eq!(world.lose(2), []);
+    let strays = vec![SizedReplica {
+        topic_id: tp.topic_id.to_vec().into(),
+        partition: 0,
+        bytes: 45 * GIB,
+    }];
+    world.report_space(
+        3,
+        vec![DirectorySpace {
+            strays,
+            ..space(3, 30)
+        }],
+    );
+    assert_eq!(world.tick(1_000), [Reason::Recovery]);
+    world.report_space(3, vec![space(3, 30)]);
+    assert_eq!(
+        world.tick(1_000),
+        [],
+        "the stray is a replica again, and its size is not reported yet"
+    );
+}
+
+#[test]
+fn directories_on_one_file_system_share_their_space() {
+    for (second_device, copies) in [(7, 1), (8, 2)] {
+        let mut world = World::new(&[1, 2], NO_RACK).without_evenness();
+        let mut request = world.cluster.registration(3);
+        request.log_dirs = vec![dir(3).to_vec().into(), dir(33).to_vec().into()];
+        world.cluster.register(&request);
+        world.cluster.unfence(3);
+        let sizes = ["p", "q"].map(|name| (world.cluster.create(name, &[1, 2], &[]), 30));
+        world.heartbeat(1, 40, &sizes);
+        let on_device = |(directory, device)| DirectorySpace {
+            device: Some(device),
+            ..space(directory, 45)
+        };
+        world.report_space(3, [(3, 7), (33, second_device)].map(on_device).to_vec());
+        assert_eq!(world.lose(2).len(), copies);
+        assert_eq!(world.tick(1_000), []);
+    }
 }
 
 #[test]

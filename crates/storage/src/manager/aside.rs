@@ -305,6 +305,21 @@ impl LogManager {
         self.aside_where(|_| true)
     }
 
+    /// The sizes of the directory's strays that are used again if their partition is assigned to this broker: at most
+    /// `limit`, the largest first. Not blocking.
+    pub fn reusable_strays(&self, directory: DirectoryId, limit: usize) -> Vec<(TopicPartition, u64)> {
+        let aside = self.aside.lock();
+        let mut strays: Vec<_> = aside
+            .iter()
+            .filter(|log| log.directory == directory && log.was_the_replica())
+            .filter_map(|log| Some((TopicPartition::new(log.topic_id?, log.partition?), log.bytes)))
+            .collect();
+        drop(aside);
+        strays.sort_unstable_by_key(|&(_, bytes)| std::cmp::Reverse(bytes));
+        strays.truncate(limit);
+        strays
+    }
+
     /// As [`LogManager::aside`], of those that are wanted: there may be as many as there are replicas.
     fn aside_where(&self, is_wanted: impl Fn(&AsideLog) -> bool) -> Vec<AsideLog> {
         let online = self.online_directories();

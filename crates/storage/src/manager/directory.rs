@@ -52,6 +52,8 @@ pub(super) struct DataDirectory {
     itself: File,
     /// See [`syncfs::is_dependable`].
     has_syncfs: bool,
+    /// The device id of its file system.
+    pub(super) device: Option<u64>,
     health: Arc<DirectoryHealth>,
     checkpoints: Mutex<Checkpoints>,
     /// The broker epoch that the directory says it was last used under.
@@ -217,6 +219,7 @@ impl DataDirectory {
             new,
             _lock: lock,
             has_syncfs: syncfs::is_dependable(&itself),
+            device: itself.metadata().ok().map(|found| found.dev()),
             itself,
             health: Arc::new(DirectoryHealth::new(path, Arc::clone(bell))),
             checkpoints: Mutex::default(),

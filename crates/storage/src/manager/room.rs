@@ -47,6 +47,11 @@ impl LogManager {
         space.collect()
     }
 
+    /// The device id of the directory's file system. Directories with the same id share their space. Not blocking.
+    pub fn device_of(&self, directory: DirectoryId) -> Option<u64> {
+        self.directories[self.online(directory)?].device
+    }
+
     /// Whether a partition's log can move to the directory without touching the reserve, beside what is already on its
     /// way there.
     pub fn has_room_for(&self, partition: TopicPartition, to: DirectoryId) -> bool {

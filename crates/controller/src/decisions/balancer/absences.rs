@@ -33,6 +33,8 @@ struct Away {
     given_up: bool,
     /// The previous controller had already given it up.
     inherited: bool,
+    /// It was already down when this controller became active.
+    found_down: bool,
 }
 
 /// Brokers that still have replicas assigned and are not registered.
@@ -46,10 +48,11 @@ impl Absences {
     pub(super) fn observe(&mut self, image: &ClusterImage, delay: Option<Duration>, now: Now) {
         self.delay_ms = delay.map(|delay| u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
         let settled_after = self.delay_ms.unwrap_or(0) / 2;
-        let inherited = if std::mem::replace(&mut self.has_observed, true) {
-            BTreeSet::new()
-        } else {
+        let is_first_round = !std::mem::replace(&mut self.has_observed, true);
+        let inherited = if is_first_round {
             being_replaced(image)
+        } else {
+            BTreeSet::new()
         };
         for broker in image.brokers.values() {
             if broker.fenced {
@@ -59,11 +62,12 @@ impl Absences {
                     back_since: None,
                     given_up: inherited,
                     inherited,
+                    found_down: is_first_round,
                 };
                 self.away.entry(broker.id).or_insert(away).back_since = None;
             } else if let Some(away) = self.away.get_mut(&broker.id) {
                 away.back_since.get_or_insert(now);
-                (away.given_up, away.inherited) = (false, false);
+                (away.given_up, away.inherited, away.found_down) = (false, false, false);
             }
         }
         self.away.retain(|id, away| {
@@ -125,11 +129,21 @@ impl Absences {
 
     /// Whether a third of the brokers, or a whole rack, went down together. They have probably lost power or network
     /// and will be back, and copying that much would overload the others. Brokers that were given up earlier, or
-    /// that hold nothing, do not count.
+    /// that hold nothing, do not count. Nor does one that this controller found down with only leaderless partitions:
+    /// no move would show that the previous controller had given it up.
     fn detect_outage(&self, image: &ClusterImage) -> bool {
+        let has_rebuildable_replica = |id: &BrokerId| {
+            let mut held = image.partitions_by_broker.get(id).into_iter().flatten();
+            held.any(|&tp| {
+                image
+                    .partition(tp)
+                    .is_some_and(|partition| partition.leader.is_some())
+            })
+        };
         let counted: BTreeSet<_> = self
             .absent()
             .filter(|(id, away)| !away.given_up && image.partitions_by_broker.contains_key(id))
+            .filter(|(id, away)| !away.found_down || has_rebuildable_replica(id))
             .map(|(id, _)| id)
             .collect();
         if counted.len() < 2 {

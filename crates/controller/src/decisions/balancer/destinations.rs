@@ -94,13 +94,12 @@ fn best(
     if let Some(holder) = live().find(is_usable) {
         return Some(Ok(holder));
     }
-    let size = round.view.disks.partition_size(tp, partition);
     let fit = |id: BrokerId| {
         let is_possible = !partition.replicas.contains(&id)
             && round.can_open_files(id)
             && !round.is_avoided(tp, id)
             && allowed(id);
-        let fit = is_possible.then(|| round.placer.space.fit(id, size));
+        let fit = is_possible.then(|| round.placer.space.fit(id, tp));
         fit.filter(|&fit| fit != Fit::TooLarge)
     };
     let ranked = live()

@@ -8,7 +8,7 @@ use protocol::{BrokerId, TopicPartition};
 
 use super::{Now, Reason};
 
-/// Why the balancer last moved the partition; `None` if an operator did, or if it is not known who did.
+/// Why the balancer last moved the partition; `None` if an operator did, nobody did, or it is not known.
 pub(super) fn automatic_reason(image: &ClusterImage, tp: TopicPartition) -> Option<Reason> {
     Reason::from_record(image.assignment_origins.get(&tp)?.reason)
 }
@@ -33,6 +33,12 @@ pub(super) fn pinned(image: &ClusterImage, tp: TopicPartition) -> Vec<BrokerId> 
 
 pub(super) fn is_pinned(image: &ClusterImage, tp: TopicPartition, broker: BrokerId) -> bool {
     pinned(image, tp).contains(&broker)
+}
+
+/// The brokers that an operator gave a replica of the partition although they were drained.
+pub(super) fn named_while_drained(image: &ClusterImage, tp: TopicPartition) -> &[BrokerId] {
+    let origin = image.assignment_origins.get(&tp);
+    origin.map_or(&[], |origin| &origin.named_while_drained)
 }
 
 /// Brokers that were already down when an operator named them. The operator expects them back, so their recovery

@@ -90,6 +90,11 @@ fn separate(
     else {
         return;
     };
+    // Older controllers record no origin, so an operator may have chosen these replicas.
+    if !image.assignment_origins.contains_key(&tp) {
+        round.stuck.push(tp, replaced, Obstacle::SharedRackUnknownOrigin);
+        return;
+    }
     if !balancing && operators::automatic_reason(image, tp).is_none() {
         round.stuck.push(tp, replaced, Obstacle::SharedRackBalancingOff);
         return;

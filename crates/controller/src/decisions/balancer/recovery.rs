@@ -53,6 +53,12 @@ fn repair(
     let (before, original) = (partition.target(), partition.original());
     let mut unusable = before.clone();
     unusable.retain(|&id| must_be_replaced(round, tp, partition, id, named_while_down));
+    for &id in &before {
+        if overrides_drain(round, tp, id) {
+            unusable.retain(|&other| other != id);
+            round.stuck.push(tp, id, Obstacle::PinnedToDrained(id));
+        }
+    }
     if partition.leader.is_none() {
         for id in unusable {
             round.stuck.push(tp, id, Obstacle::NoLeader);
@@ -95,6 +101,17 @@ fn repair(
         let reason = reason(round, &original, &target, in_progress);
         round.reassign(tp, &target, reason);
     }
+}
+
+/// Whether the replica stays on a drained broker because an operator put it there during the drain. It is replaced all
+/// the same once the broker is gone.
+fn overrides_drain(round: &Round<'_>, tp: TopicPartition, id: BrokerId) -> bool {
+    let image = round.view.image;
+    let is_gone = || {
+        let broker = image.brokers.get(&id);
+        broker.is_none_or(|broker| broker.fenced && !round.absences.is_brief(id, round.now))
+    };
+    operators::named_while_drained(image, tp).contains(&id) && is_drained(image, id) && !is_gone()
 }
 
 /// A replica that an operator is removing takes the place of a lost one if no other broker can, and the reassignment

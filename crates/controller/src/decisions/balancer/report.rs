@@ -48,10 +48,10 @@ impl Reason {
         }
     }
 
-    /// `None` for an operator's move.
+    /// `None` unless the balancer made the move.
     pub(super) fn from_record(reason: MoveReason) -> Option<Self> {
         Some(match reason {
-            MoveReason::Operator => return None,
+            MoveReason::Operator | MoveReason::Created => return None,
             MoveReason::Recovery => Self::Recovery,
             MoveReason::Drain => Self::Drain,
             MoveReason::Returned => Self::Returned,
@@ -148,6 +148,12 @@ pub enum Obstacle {
     /// Replicas share a rack, and the other racks are full.
     #[error("two replicas share a rack, and no broker in another rack has room for one")]
     SharedRackNoSpace,
+    /// Replicas share a rack, and it is not known who placed them.
+    #[error("two replicas share a rack, and an operator may have placed them there before the upgrade")]
+    SharedRackUnknownOrigin,
+    /// An operator's reassignment conflicts with this broker's drain.
+    #[error("an operator reassigned the replica to broker {0} while that broker was drained")]
+    PinnedToDrained(BrokerId),
 }
 
 impl Obstacle {
@@ -184,6 +190,12 @@ impl Obstacle {
                 "Set a delay of 0 or more, or move the replica with `ottla partitions reassign`.".to_owned()
             }
             Self::FeatureLevel => "Run `ottla features upgrade` once every node runs this version.".to_owned(),
+            Self::SharedRackUnknownOrigin => {
+                "Run `ottla partitions unpin` to let them move, or keep them with `ottla partitions reassign`.".to_owned()
+            }
+            Self::PinnedToDrained(id) => format!(
+                "Run `ottla partitions unpin` to let the drain move it, or end the drain with `ottla brokers resume {id}`."
+            ),
             Self::SharedRackBalancingOff => {
                 "Set ottla.balance.enable=true, or choose the replicas with `ottla partitions reassign`.".to_owned()
             }

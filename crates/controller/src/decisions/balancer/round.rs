@@ -90,6 +90,7 @@ impl<'a> Round<'a> {
                 reason.to_record()
             },
             pinned: operators::pinned(image, tp),
+            named_while_drained: operators::named_while_drained(image, tp).to_vec(),
         };
         match reassign(self.view, tp, target, origin, &mut self.placer) {
             Ok(Some(record)) => {
