@@ -126,8 +126,9 @@ async fn sizes(service: &Service, under_way: &[(TopicPartition, &str, &Partition
 
 /// A refusal of the whole call that is no failure of the cluster's.
 pub(super) fn check(request: &AdminAlterReassignmentsRequest) -> Result<(), Status> {
-    let ambiguous =
-        |target: &&PartitionTarget| !target.replicas.is_empty() && (target.replication_factor.is_some() || target.unpin);
+    let ambiguous = |target: &&PartitionTarget| {
+        !target.replicas.is_empty() && (target.replication_factor.is_some() || target.unpin)
+    };
     match request.partitions.iter().find(ambiguous) {
         Some(target) => Err(Status::invalid_argument(format!(
             "partition {} of {} is given replicas and a replication factor or `unpin`: give one of them",
