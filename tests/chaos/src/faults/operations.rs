@@ -1,8 +1,8 @@
 //! Changes of who holds what, with a fault in their middle. Each must come to its end all the same.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 
 use super::{Injector, node, voters::replace_controller, wait};
 use crate::{
@@ -51,6 +51,15 @@ impl Injector<'_> {
                 let forgotten =
                     healed.and_then(|()| tool.insist(&["brokers", "decommission", &broker.to_string()]));
                 cluster.broker(broker).replace()?;
+                // If the next fault lost the replacement before it has registered, there would be nothing to decommission.
+                let deadline = Instant::now() + EMPTIED;
+                while !cluster.broker(broker).is_ready() {
+                    ensure!(
+                        Instant::now() < deadline,
+                        "the replacement of broker {broker} did not become ready"
+                    );
+                    wait(50);
+                }
                 forgotten
             }
             Operation::Drain(_) => {
