@@ -77,6 +77,7 @@ async fn ask(broker: &BrokerContext, places: &BTreeSet<Place>) -> BTreeMap<Place
             partition: *partition,
             at: Some(At::Latest(LatestOffset {})),
             read_committed: false,
+            first_record_from: None,
         })
         .collect();
     let answers = Leaders(broker).find_offsets(queries, Reach::Cluster).await;
@@ -305,6 +306,7 @@ mod tests {
             kind: coordinator::group::GroupKind::Classic,
             state: "Empty",
             members: 0,
+            uncommitted: Vec::new(),
             offsets: vec![
                 (Arc::clone(&place.0), PartitionIndex(0), Offset(committed)),
                 (Arc::from("unknown"), PartitionIndex(0), Offset(0)),

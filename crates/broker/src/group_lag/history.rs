@@ -83,6 +83,7 @@ impl LagHistory {
             timestamp_ms: sample.at_ms,
             records: sample.records,
             seconds: sample.behind.as_secs_f64(),
+            caught_up: sample.records == 0,
         });
         let partitions = course
             .places

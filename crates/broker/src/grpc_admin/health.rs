@@ -259,6 +259,7 @@ impl Seen<'_> {
             bytes_out_per_second: self.traffic.bytes_out_per_second,
             unavailable,
             problems,
+            ..DescribeHealthResponse::default()
         };
         health.summary = summary(&health);
         health.problems.truncate(MOST_PROBLEMS);

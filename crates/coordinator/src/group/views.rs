@@ -6,9 +6,11 @@ use protocol::{Offset, PartitionIndex, ProducerId};
 
 use super::{
     consumer::ConsumerRecords,
+    embedded::{NamedPartitions, read_assignment},
     ids::GroupId,
     records::{GroupMetadata, OffsetValue},
     shard::{Group, GroupShard},
+    topics::TopicsView,
 };
 
 /// Every state of a group of either protocol, by Kafka's name. One that is `Dead` is not there.
@@ -41,8 +43,8 @@ impl GroupKind {
     }
 }
 
-/// All groups of a shard with their committed offsets, for metrics. Names are shared and nothing else is
-/// copied: it is made every few seconds of ten thousand groups, while their members wait.
+/// All groups of a shard with their committed offsets, for metrics. It copies as little as
+/// possible: it is made every few seconds of ten thousand groups, while their members wait.
 ///
 /// It shows state that may not be committed yet: use it for figures, not for answers that others
 /// build on.
@@ -65,6 +67,8 @@ pub struct GroupLag {
     pub members: usize,
     /// Its committed offsets, by topic and partition.
     pub offsets: Vec<(Arc<str>, PartitionIndex, Offset)>,
+    /// Existing partitions that are assigned to a member and have no committed offset.
+    pub uncommitted: Vec<(Arc<str>, PartitionIndex)>,
 }
 
 /// What the records of a shard say: what a shard that replays them has too.
@@ -99,19 +103,64 @@ pub struct WaitingOffset {
     pub value: Option<OffsetValue>,
 }
 
+impl Group {
+    /// The existing partitions that members consume. A classic group keeps its last assignment during a rebalance.
+    fn assigned(&self, topics: &TopicsView) -> NamedPartitions {
+        let mut assigned = NamedPartitions::new();
+        match self {
+            Self::Classic(group) => {
+                let recorded = group.recorded().filter(|_| group.is_of_consumers());
+                let members = recorded.into_iter().flat_map(|recorded| &recorded.members);
+                let assignments = members.filter_map(|member| read_assignment(&member.assignment));
+                for (name, partitions) in assignments.flat_map(|assignment| assignment.partitions) {
+                    // The group's leader can write any name and index into an assignment.
+                    if let Some(topic) = topics.topic_by_name(&name) {
+                        let existing = partitions.into_iter().filter(|&partition| topic.has(partition));
+                        assigned.entry(name).or_default().extend(existing);
+                    }
+                }
+            }
+            Self::Consumer(group) => {
+                let held = group.held_partitions().into_iter();
+                assigned.extend(held.filter_map(|(id, partitions)| {
+                    Some((Arc::from(topics.topic_by_id(id)?.name.as_str()), partitions))
+                }));
+            }
+        }
+        assigned
+    }
+}
+
 impl GroupShard {
     /// The groups and their committed offsets, as they are now.
     pub fn lag_view(&self) -> LagView {
         let groups = self.groups.iter().map(|(id, entry)| {
             let group = &entry.group;
+            let mut assigned = group.assigned(&self.topics.view);
+            // Clients commit a negative offset to say that they have none.
+            let committed = || {
+                entry
+                    .offsets
+                    .iter()
+                    .filter(|(_, _, value)| value.offset.get() >= 0)
+            };
+            for (topic, partition, _) in committed() {
+                if let Some(partitions) = assigned.get_mut(&**topic) {
+                    partitions.remove(&partition);
+                }
+            }
+            let uncommitted = assigned.into_iter().flat_map(|(topic, partitions)| {
+                partitions
+                    .into_iter()
+                    .map(move |partition| (Arc::clone(&topic), partition))
+            });
             GroupLag {
+                uncommitted: uncommitted.collect(),
                 group: id.clone(),
                 kind: group.kind(),
                 state: group.state_name(),
                 members: group.members(),
-                offsets: entry
-                    .offsets
-                    .iter()
+                offsets: committed()
                     .map(|(topic, partition, value)| (Arc::clone(topic), partition, value.offset))
                     .collect(),
             }

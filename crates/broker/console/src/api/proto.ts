@@ -111,6 +111,8 @@ export interface DescribeHealthResponse {
   bytesInPerSecond?: number;
   bytesOutPerSecond?: number;
   unavailable: string[];
+  notes: HealthProblem[];
+  blamedBrokers: number[];
 }
 
 export interface HealthProblem {
@@ -633,6 +635,7 @@ export interface LagSample {
   timestampMs: string;
   records: string;
   seconds: number;
+  caughtUp: boolean;
 }
 
 export interface PartitionLag {
@@ -697,6 +700,7 @@ export interface OffsetQuery {
   latest?: LatestOffset;
   timestampMs?: string;
   readCommitted: boolean;
+  firstRecordFrom?: string;
 }
 
 export interface AdminListOffsetsResponse {

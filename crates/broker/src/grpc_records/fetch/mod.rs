@@ -116,6 +116,7 @@ async fn resolve(
         partition: partition.get(),
         at: Some(at),
         read_committed: isolation == Isolation::ReadCommitted,
+        first_record_from: None,
     };
     let (mut known, mut asked, mut queries) = (Vec::with_capacity(starts.len()), Vec::new(), Vec::new());
     for (partition, start) in starts {

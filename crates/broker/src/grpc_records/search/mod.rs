@@ -291,6 +291,7 @@ impl Search {
             partition: tp.partition.get(),
             at: Some(At::Earliest(EarliestOffset {})),
             read_committed: false,
+            first_record_from: None,
         };
         let deadline = Instant::now() + deadline::DEFAULT;
         let answers = fetch::find(&self.service, vec![query], deadline).await?;
@@ -348,6 +349,7 @@ async fn find_ranges(
             partition: partition.get(),
             at: Some(at),
             read_committed,
+            first_record_from: None,
         })
     });
     let answers = fetch::find(service, queries.collect(), deadline).await?;

@@ -182,6 +182,7 @@ impl Service {
                 partition: offset.partition,
                 at: Some(At::Latest(LatestOffset {})),
                 read_committed: false,
+                first_record_from: None,
             })
             .collect();
         let ends = self.find_offsets(queries, Reach::Cluster).await;

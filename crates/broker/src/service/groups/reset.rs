@@ -169,6 +169,7 @@ impl Service {
                     partition: *partition,
                     at: Some(at),
                     read_committed,
+                    first_record_from: None,
                 })
                 .collect()
         };

@@ -75,6 +75,17 @@ impl ConsumerGroup {
             })
     }
 
+    /// The partitions that members hold, including those that they are revoking.
+    pub(in super::super) fn held_partitions(&self) -> Assignment {
+        let mut held = Assignment::new();
+        for (id, _) in self.ledger.members() {
+            for (topic, partition) in self.ledger.current(id.as_str()).held() {
+                held.entry(topic).or_default().insert(partition);
+            }
+        }
+        held
+    }
+
     /// The group as ListGroups shows it.
     pub(in super::super) fn list(&self) -> ListedGroup {
         ListedGroup::default()

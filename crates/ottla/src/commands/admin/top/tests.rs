@@ -77,6 +77,7 @@ fn cluster() -> Snapshot {
         timestamp_ms: 0,
         records: 12_345,
         seconds: 95.0,
+        caught_up: false,
     });
     known.lags.insert(
         "billing".to_owned(),
