@@ -393,6 +393,16 @@ tests:
       - {expr: *firing, eval_time: 4m, exp_samples: []}
       - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="TransactionHangs"}', value: 1}]}
 
+  - name: Prometheus may not describe the cluster
+    interval: 1m
+    input_series:
+      - *controller
+      - *broker
+      - {series: 'ottla_metrics_names_withheld{job="a", instance="b1"}', values: 1x70}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 14m, exp_samples: []}
+      - {expr: *firing, eval_time: 16m, exp_samples: [{labels: '{alertname="MetricNamesWithheld"}', value: 1}]}
+
   - name: a group has stopped
     interval: 1m
     input_series:

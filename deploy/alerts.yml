@@ -264,6 +264,14 @@ groups:
           summary: "{{ $value }} transactions on {{ $labels.instance }} will not be ended by any coordinator."
           runbook: docs/operations.md#transactionhangs
 
+      - alert: MetricNamesWithheld
+        expr: ottla_metrics_names_withheld == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus may not read the topic and group series of {{ $labels.instance }}, so lag alerts cannot fire."
+          runbook: docs/operations.md#metricnameswithheld
+
       - alert: ConsumerBehind
         expr: max by (job, group, topic) (ottla_group_lag_seconds > 300 unless deriv(ottla_group_lag_seconds[10m]) < 0)
         for: 15m

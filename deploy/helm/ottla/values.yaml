@@ -77,7 +77,8 @@ networkPolicy:
   # NetworkPolicy peers that may reach it too. Prometheus has to.
   internalFrom: []
 
-# For the Prometheus Operator.
+# For the Prometheus Operator. It scrapes the internal ports as User:ANONYMOUS. With an authorizer, set
+# ottla.metrics.names.public=true on the brokers, or the series that name topics and groups are omitted.
 podMonitor:
   enabled: false
   labels: {}
