@@ -243,12 +243,13 @@ pub enum TopicError {
     #[error(transparent)]
     InvalidName(#[from] InvalidTopicName),
     /// The name differs from an existing one only in `.` against `_`.
-    #[error("topic {name:?} collides with the existing topic {existing:?}")]
+    // The other topic is not named, because the caller may not be allowed to describe it.
+    #[error(
+        "topic {name:?} collides with a topic whose name differs only in '.' and '_'; choose another name"
+    )]
     Collides {
         /// The name.
         name: TopicName,
-        /// The topic that is there.
-        existing: TopicName,
     },
     /// The name is taken.
     #[error("topic {0:?} already exists")]

@@ -122,15 +122,12 @@ fn check_name(image: &ClusterImage, name: &TopicName, auto_create: bool) -> Resu
     }
     // Only names with one of these can collide with another.
     if name.as_str().contains(['.', '_'])
-        && let Some(existing) = image
+        && image
             .topic_ids
             .keys()
-            .find(|existing| name.collides_with(existing))
+            .any(|existing| name.collides_with(existing))
     {
-        return Err(TopicError::Collides {
-            name: name.clone(),
-            existing: existing.clone(),
-        });
+        return Err(TopicError::Collides { name: name.clone() });
     }
     Ok(())
 }
