@@ -344,6 +344,8 @@ pub struct BrokerConfig {
     pub replica_selector: ReplicaSelector,
     /// Judges what clients may do (`authorizer.class.name`); without one everybody may do everything.
     pub authorizer: Option<Arc<Authorizer>>,
+    /// `ottla.metrics.names.public`: series that name topics and groups need no ACL.
+    pub metric_names_public: bool,
     /// `max.request.partition.size.limit`: partitions in one answer to DescribeTopicPartitions.
     pub max_partitions_described: usize,
     /// `ottla.batch.validation=header`: batches from clients are checked by header and CRC alone.

@@ -46,6 +46,8 @@ pub const ASIDE_BYTES: &str = "ottla_aside_bytes";
 /// What it means, for its `# HELP` line.
 pub const ASIDE_BYTES_HELP: &str =
     "Bytes of a replica that lies aside; ottla brokers describe says why, and how it is removed";
+/// Whether this response omits the series that name topics and groups, because the caller may not describe the cluster: 1 or 0.
+pub const NAMES_WITHHELD: &str = "ottla_metrics_names_withheld";
 /// By how many seconds this machine's clock is ahead of most of the cluster's; below 0 where it is behind.
 pub const CLOCK_AHEAD: &str = "ottla_clock_ahead_seconds";
 /// Whether this broker knows the cluster's time: 1 or 0. Without it nothing is deleted by age.

@@ -59,6 +59,7 @@ pub(crate) fn config(controller: &FakeController, dir: &Path) -> BrokerConfig {
         connections: ConnectionLimits::default(),
         auto_create_topics: true,
         authorizer: None,
+        metric_names_public: false,
         replica_selector: broker::config::ReplicaSelector::Leader,
         node_tls: transport::NodeTls::none(),
         max_partitions_described: 2000,

@@ -847,6 +847,14 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
          the internal listener. `accept`: the node takes both kinds of connections and makes plain ones. `dial`: it \
          makes connections with TLS. `require`: it serves nodes that show a certificate, and no others.",
     ),
+    fixed(
+        "ottla.metrics.names.public",
+        ConfigKind::Boolean,
+        Some("false"),
+        Valid::Any,
+        "Whether every caller of `/metrics` gets the series that name topics and groups. If it is `false` and there is an \
+         authorizer, those series need Describe on the cluster.",
+    ),
     agreed(
         "ottla.replica.recovery.delay.ms",
         ConfigKind::Long,

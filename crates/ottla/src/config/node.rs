@@ -357,6 +357,7 @@ fn broker(
         },
         auto_create_topics: reader.flag("auto.create.topics.enable")?,
         authorizer: authorizer(reader)?.map(Arc::new),
+        metric_names_public: reader.flag("ottla.metrics.names.public")?,
         node_tls: NodeTls::none(),
         max_partitions_described: reader.number("max.request.partition.size.limit")?,
         console: console(reader)?,
