@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use replication::streams::{LeaderService, replication_server};
+use security::acl::Operation;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -22,13 +23,13 @@ use crate::config::ConnectionLimits;
 use crate::context::BrokerContext;
 use crate::grpc_admin::AdminService;
 use crate::grpc_records::RecordsService;
-use crate::http::{self, MetricsPage};
+use crate::http::{self, MetricNamesPolicy, MetricsPage};
 use crate::identity::NodeIdentity;
 use crate::internal_server::NodeService;
 use crate::listener::{self, Audience, ConnectionGate, Http2Windows, Services, Tls, keep_certificate};
 use crate::login::{self, Verifier};
 use crate::peers::{self, RelayService};
-use crate::service::INTERNAL_PORT;
+use crate::service::{Caller, INTERNAL_PORT, Service};
 use crate::session::SessionStatus;
 
 /// What is the same at every port.
@@ -63,11 +64,20 @@ impl Serving {
     }
 
     /// The pages of a port, and `grpc` beside them.
-    fn web(&self, grpc: Routes) -> Router {
+    fn web(&self, listener: &str, grpc: Routes) -> Router {
         let (status, sync) = (self.status.clone(), self.initial_sync.clone());
         let ready = Arc::new(move || readiness(*status.borrow(), *sync.borrow()));
         http::router(self.metrics.clone(), ready, grpc)
             .layer(axum::Extension(host_names(&self.context.config)))
+            .layer(axum::Extension(self.metric_names_policy(listener)))
+    }
+
+    fn metric_names_policy(&self, listener: &str) -> MetricNamesPolicy {
+        let (context, listener) = (Arc::clone(&self.context), Arc::from(listener));
+        MetricNamesPolicy(Arc::new(move |request| {
+            let service = Service::new(Arc::clone(&context), Caller::over_grpc(request, &listener));
+            context.config.metric_names_public || service.view().may_with_cluster(Operation::Describe)
+        }))
     }
 
     fn serve_internal(
@@ -92,7 +102,7 @@ impl Serving {
         let services = Services {
             tls: port.tls,
             audience,
-            web: self.web(node),
+            web: self.web(INTERNAL_PORT, node),
             windows: Http2Windows::NODES,
             kafka: None,
         };
@@ -144,7 +154,7 @@ impl Serving {
             )?;
             let verifier = self.verifier(&name)?;
             let console = consoles.router(listener, public.clone());
-            let web = self.web(public).merge(console);
+            let web = self.web(&name, public).merge(console);
             let kafka = KafkaPort {
                 listener: Arc::from(name.as_str()),
                 context: Arc::clone(context),

@@ -8,7 +8,7 @@ mod prometheus;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::from_fn;
 use axum::response::{IntoResponse, Response};
@@ -31,6 +31,11 @@ pub struct Readiness {
 
 /// Answers whether the node is ready, at any time, at once.
 pub type ReadinessProbe = Arc<dyn Fn() -> Readiness + Send + Sync>;
+
+/// A request extension that decides whether a caller of `/metrics` may read the names of topics and groups. Without it
+/// nobody may.
+#[derive(Clone)]
+pub(crate) struct MetricNamesPolicy(pub(crate) Arc<dyn Fn(&tonic::Request<()>) -> bool + Send + Sync>);
 
 #[derive(Clone)]
 struct Pages {
@@ -59,9 +64,12 @@ pub fn router(
         .fallback(not_found)
 }
 
-async fn metrics_page(State(pages): State<Pages>) -> Response {
+async fn metrics_page(State(pages): State<Pages>, request: Request) -> Response {
+    let request = tonic::Request::from_http(request.map(drop));
+    let policy = request.extensions().get::<MetricNamesPolicy>();
+    let with_names = policy.is_some_and(|policy| policy.0(&request));
     // It takes longer with every replica and open file, so it stays off the threads that answer clients.
-    match tokio::task::spawn_blocking(move || pages.metrics.render() + &process::render()).await {
+    match tokio::task::spawn_blocking(move || pages.metrics.render(with_names) + &process::render()).await {
         Ok(page) => ([(header::CONTENT_TYPE, METRICS_TYPE)], page).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }

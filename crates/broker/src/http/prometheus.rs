@@ -1,10 +1,12 @@
 //! What `/metrics` shows: the recorder's metrics, and series that come and go.
 
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{borrow::Cow, fmt::Write, sync::Arc, time::Duration};
 
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
+
+use crate::metric_names::NAMES_WITHHELD;
 
 /// Upper bounds of every histogram of seconds: from an fsync on a quiet disk to a request's time-out.
 const SECONDS: [f64; 18] = [
@@ -30,7 +32,8 @@ pub struct MetricsPage {
     collectors: Vec<Arc<dyn Collector>>,
 }
 
-/// A source of series beside the recorder, asked at each scrape.
+/// A source of series that name topics or groups, called at each scrape. Such series must not go to the recorder, which
+/// every caller may read.
 pub trait Collector: std::fmt::Debug + Send + Sync + 'static {
     /// Whole families in Prometheus' text format; the last line is ended.
     fn collect(&self) -> String;
@@ -57,10 +60,20 @@ impl MetricsPage {
         self
     }
 
-    /// The text.
-    pub(super) fn render(&self) -> String {
+    /// The page in Prometheus' text format. The collectors' series are included only `with_names`.
+    pub(super) fn render(&self, with_names: bool) -> String {
         let mut page = self.recorder.render();
-        for collector in &self.collectors {
+        if self.collectors.is_empty() {
+            return page;
+        }
+        // Writing to a string does not fail.
+        let _ = write!(
+            page,
+            "# HELP {NAMES_WITHHELD} 1 if series that name topics and groups are omitted; they need Describe on the cluster, \
+             or ottla.metrics.names.public=true\n# TYPE {NAMES_WITHHELD} gauge\n{NAMES_WITHHELD} {}\n\n",
+            u8::from(!with_names)
+        );
+        for collector in self.collectors.iter().filter(|_| with_names) {
             page.push_str(&collector.collect());
         }
         page
@@ -115,12 +128,15 @@ mod tests {
         metrics::with_local_recorder(&recorder, || metrics::counter!("recorded_total").increment(3));
         let passing = PassingSeries::default();
         let page = MetricsPage::from(recorder.handle()).with(passing.clone());
-        let recorded = page.render();
+        let recorded = page.render(true);
         assert!(recorded.contains("recorded_total 3"), "{recorded}");
         let family = "# TYPE passing gauge\npassing 1\n\n";
         passing.show(family);
-        assert_eq!(page.render(), format!("{recorded}{family}"));
+        assert_eq!(page.render(true), format!("{recorded}{family}"));
+        let withheld = page.render(false);
+        assert!(!withheld.contains("passing") && withheld.contains("recorded_total 3"));
+        assert!(withheld.contains("\nottla_metrics_names_withheld 1\n"));
         passing.show("");
-        assert_eq!(page.render(), recorded);
+        assert_eq!(page.render(true), recorded);
     }
 }
