@@ -19,7 +19,8 @@ use std::{
 };
 
 use kafka_protocol::messages::{
-    ProduceRequest,
+    CreateTopicsRequest, ProduceRequest,
+    create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
     produce_request::{PartitionProduceData, TopicProduceData},
     produce_response::PartitionProduceResponse,
 };
@@ -30,7 +31,7 @@ use support::{
     server_node::{
         ServerNode, broker_properties, client, controller_properties, loopback, ottla, properties,
     },
-    topic_name,
+    text, topic_name,
 };
 
 /// However busy the machine is.
@@ -77,13 +78,32 @@ fn describe(command: impl Fn(&[&str]) -> Command, topic: &str) -> Vec<Value> {
     serde_json::from_str(&printed).unwrap()
 }
 
-/// The partitions that brokers 1 and 2 lead.
-fn partitions(command: impl Fn(&[&str]) -> Command, topic: &str) -> [i32; 2] {
-    let rows = describe(command, topic);
-    [1, 2].map(|broker| {
-        let led = rows.iter().position(|row| row["leader"] == broker);
-        rows[led.expect("each leads one")]["partition"].as_i64().unwrap() as i32
-    })
+/// Creates a topic with one partition on each of brokers 1 and 2, and returns their indexes.
+///
+/// The assignment is explicit because the controller avoids a broker for as long as it believes its disk to be full.
+fn create(client: &mut Client, topic: &str) -> [i32; 2] {
+    let assignments = [1, 2].map(|broker| {
+        CreatableReplicaAssignment::default()
+            .with_partition_index(broker - 1)
+            .with_broker_ids(vec![broker.into()])
+    });
+    let configs = [("segment.bytes", "1048576"), ("file.delete.delay.ms", "0")].map(|(key, value)| {
+        CreatableTopicConfig::default()
+            .with_name(text(key))
+            .with_value(Some(text(value)))
+    });
+    let topic = CreatableTopic::default()
+        .with_name(topic_name(topic))
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_assignments(assignments.into())
+        .with_configs(configs.into());
+    let request = CreateTopicsRequest::default()
+        .with_timeout_ms(30_000)
+        .with_topics(vec![topic]);
+    let created = client.call(7, &request).topics.remove(0);
+    assert_eq!(created.error_code, 0, "{:?}", created.error_message);
+    [0, 1]
 }
 
 #[test]
@@ -125,22 +145,15 @@ fn a_full_disk_refuses_producers_by_name_until_a_topic_is_deleted() {
         command.env("OTTLA_BOOTSTRAP_SERVER", loopback(ports[1]).to_string());
         command
     };
-    let create = |topic: &str| {
-        let shape = ["--partitions", "2", "--replication-factor", "1"];
-        let settings = [
-            "--config",
-            "segment.bytes=1048576",
-            "--config",
-            "file.delete.delay.ms=0",
-        ];
-        run(command(
-            &[&["topics", "create", topic][..], &shape, &settings].concat(),
-        ));
-        partitions(command, topic)
-    };
     let [mut at_small, mut at_large] = ports.map(client);
-    let [on_small, on_large] = create("clicks");
+    let [on_small, on_large] = create(&mut at_large, "clicks");
     let deadline = Instant::now() + A_WHILE;
+    for (client, partition) in [(&mut at_small, on_small), (&mut at_large, on_large)] {
+        while produce(client, "clicks", partition).error_code != 0 {
+            assert!(Instant::now() < deadline, "partition {partition} has no leader");
+            thread::sleep(LOOK_AGAIN);
+        }
+    }
     let refused = loop {
         assert_eq!(
             produce(&mut at_large, "clicks", on_large).error_code,
@@ -181,7 +194,7 @@ fn a_full_disk_refuses_producers_by_name_until_a_topic_is_deleted() {
 
     // Metadata and deletions go on, and what they free is used again.
     run(command(&["topics", "delete", "clicks"]));
-    let [on_small, _] = create("orders");
+    let [on_small, _] = create(&mut at_large, "orders");
     while produce(&mut at_small, "orders", on_small).error_code != 0 {
         assert!(
             Instant::now() < deadline,
