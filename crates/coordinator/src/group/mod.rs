@@ -22,6 +22,7 @@ mod effects;
 mod embedded;
 mod final_errors;
 mod handling;
+mod hidden_topics;
 mod ids;
 mod offsets;
 mod record_bounds;
@@ -41,6 +42,7 @@ mod waiting_offsets;
 pub use assignor::{Assignment, AssignorKind, MemberSpec, Problem};
 pub use config::{ConsumerOverrides, GroupConfig, MigrationPolicy};
 pub use consumer::{ConsumerRecords, MemberRecords};
+pub use hidden_topics::hide_topics;
 pub use ids::{GenerationId, GroupEpoch, GroupId, InstanceId, MemberId};
 pub use records::{CoordinatorRecord, RecordError};
 pub use request::{

@@ -9,6 +9,7 @@
 mod requests;
 #[path = "../support/mod.rs"]
 mod support;
+mod topic_names;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -31,7 +31,13 @@ async fn handle(request: Request, message: ConsumerGroupDescribeRequest) -> Cons
                 .with_error_code(group_call::mismatch(&other)),
         };
         let view = request.service.view();
-        let group = without_hidden(group, &view);
+        let mut group = without_hidden(group, &view);
+        for member in &mut group.members {
+            let topics = &mut member.subscribed_topic_names;
+            topics.retain(|topic| view.may_with_topic(topic, Operation::Describe));
+            let pattern = &mut member.subscribed_topic_regex;
+            pattern.take_if(|pattern| !request.service.may_see_pattern(pattern));
+        }
         let operations = authorized_operations::of_group(&view, &group.group_id, requested, group.error_code);
         group.with_authorized_operations(operations)
     });

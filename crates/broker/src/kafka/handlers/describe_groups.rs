@@ -2,10 +2,11 @@
 
 use std::collections::HashSet;
 
-use coordinator::group::{GroupReply, GroupRequest};
+use coordinator::group::{GroupReply, GroupRequest, hide_topics};
 use kafka_protocol::messages::{
     ApiKey, DescribeGroupsRequest, DescribeGroupsResponse, describe_groups_response::DescribedGroup,
 };
+use security::acl::Operation;
 
 use crate::kafka::{Request, api::Api, authorized_operations, dispatch::run, group_call};
 
@@ -23,13 +24,18 @@ async fn handle(request: Request, message: DescribeGroupsRequest) -> DescribeGro
         .filter(|group| named.insert(group.clone()));
     let described = groups.map(|group| async {
         let id = group.clone();
-        let group = match group_call::ask(&request, GroupRequest::Describe(group)).await {
+        let mut group = match group_call::ask(&request, GroupRequest::Describe(group)).await {
             GroupReply::Describe(group) => group,
             other => DescribedGroup::default()
                 .with_group_id(id)
                 .with_error_code(group_call::mismatch(&other)),
         };
         let view = request.service.view();
+        if request.service.has_authorizer() {
+            hide_topics(&mut group, |topic| {
+                view.may_with_topic(topic, Operation::Describe)
+            });
+        }
         let operations = authorized_operations::of_group(&view, &group.group_id, requested, group.error_code);
         group.with_authorized_operations(operations)
     });

@@ -15,6 +15,7 @@ use protocol::ErrorCode;
 use security::acl::Operation;
 
 use crate::kafka::{Request, api::Api, dispatch::run};
+use crate::service::View;
 
 pub(crate) const API: Api = Api::new(ApiKey::ListConfigResources, 0, 1, |request, body| {
     run(request, body, handle)
@@ -43,13 +44,26 @@ async fn handle(request: Request, message: ListConfigResourcesRequest) -> ListCo
     };
     let image = view.whole(grant);
     let listed = kinds.into_iter().flat_map(|kind| {
-        names(image, kind).into_iter().map(move |name| {
+        let mut names = names(image, kind);
+        names.retain(|name| is_visible(&view, kind, name));
+        names.into_iter().map(move |name| {
             Listed::default()
                 .with_resource_name(StrBytes::from_string(name))
                 .with_resource_type(kind)
         })
     });
     ListConfigResourcesResponse::default().with_config_resources(listed.collect())
+}
+
+/// DescribeConfigs on the cluster does not imply the right to know its topics and groups.
+fn is_visible(view: &View, kind: i8, name: &str) -> bool {
+    let mut operations = [Operation::Describe, Operation::DescribeConfigs].into_iter();
+    view.may_with_cluster(Operation::Describe)
+        || match kind {
+            TOPIC => operations.any(|operation| view.may_with_topic(name, operation)),
+            GROUP => operations.any(|operation| view.may_with_group(name, operation)),
+            _ => true,
+        }
 }
 
 /// Topics and live brokers all have a configuration; a group does where one was set.

@@ -54,7 +54,14 @@ impl Service {
     /// One transactional id, from its coordinator.
     pub(crate) async fn find_transaction(&self, id: &str, reach: Reach) -> DescribeTransactionResponse {
         match self.authorize_transactional_id(Operation::Describe, id) {
-            Ok(grant) => EveryTransaction(self.broker(grant)).describe(id, reach).await,
+            Ok(grant) => {
+                let mut described = EveryTransaction(self.broker(grant)).describe(id, reach).await;
+                let view = self.view();
+                described
+                    .partitions
+                    .retain(|added| view.may_with_topic(&added.topic, Operation::Describe));
+                described
+            }
             Err(refused) => DescribeTransactionResponse {
                 error: Some(kafka_error(refused, "not authorized")),
                 ..DescribeTransactionResponse::default()

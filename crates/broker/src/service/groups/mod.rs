@@ -15,6 +15,7 @@ mod repeated;
 mod reset;
 mod search;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,8 +25,9 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
-    AdminDeleteGroupsRequest, AdminDeleteGroupsResponse, AdminGroupResult, DescribeGroupRequest,
-    DescribeGroupResponse, KafkaError, ResetGroupOffsetsRequest, ResetGroupOffsetsResponse,
+    AdminDeleteGroupsRequest, AdminDeleteGroupsResponse, AdminGroupResult, AssignedTopic,
+    DescribeGroupRequest, DescribeGroupResponse, GroupMember, KafkaError, ResetGroupOffsetsRequest,
+    ResetGroupOffsetsResponse,
 };
 use security::acl::Operation;
 
@@ -131,12 +133,25 @@ impl Service {
         // The coordinator has told this broker everything.
         let view = self.view();
         let visible = |topic: &str| view.may_with_topic(topic, Operation::Describe);
+        let offsets = described.offsets.len();
         described.offsets.retain(|offset| visible(&offset.topic));
+        let mut hides_topics = described.offsets.len() < offsets;
         for member in &mut described.members {
+            let count = |member: &GroupMember| {
+                member.assignment.len() + member.target_assignment.len() + member.subscribed_topics.len()
+            };
+            let before = count(member);
             member.assignment.retain(|assigned| visible(&assigned.topic));
             member
                 .target_assignment
                 .retain(|assigned| visible(&assigned.topic));
+            member.subscribed_topics.retain(|topic| visible(topic));
+            hides_topics |= count(member) < before;
+        }
+        for member in &mut described.members {
+            if hides_topics || !self.may_see_pattern(&member.subscribed_regex) {
+                member.subscribed_regex.clear();
+            }
         }
         described
     }
@@ -144,7 +159,7 @@ impl Service {
     /// Sets what a group has committed, or says what it would set.
     pub(crate) async fn reset_group_offsets(
         &self,
-        request: ResetGroupOffsetsRequest,
+        mut request: ResetGroupOffsetsRequest,
         reach: Reach,
     ) -> ResetGroupOffsetsResponse {
         let refused = |error| ResetGroupOffsetsResponse {
@@ -152,23 +167,50 @@ impl Service {
             ..ResetGroupOffsetsResponse::default()
         };
         let view = self.view();
-        let named = request.topics.iter().map(|topic| topic.topic.as_str());
-        if let Err(error) = may_commit(&view, named) {
-            return refused(error);
-        }
-        // Where no topic is named, those count for which the group has committed: which, the coordinator knows.
-        if self.has_authorizer() && request.topics.is_empty() {
+        // Without topics the request means all that the group has committed for, which only the coordinator knows. They are
+        // named here, so that it resets no other partitions than those that were authorized.
+        if self.has_authorizer() && request.topics.is_empty() && reach == Reach::Cluster {
             let preview = ResetGroupOffsetsRequest {
                 execute: false,
                 ..request.clone()
             };
             let preview = self.administer(Reset(preview), reach).await;
-            let meant = preview.offsets.iter().map(|offset| offset.topic.as_str());
-            if let Err(error) = may_commit(&view, meant) {
-                return refused(error);
+            if preview.offsets.is_empty() {
+                return preview;
             }
+            let mut committed: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+            for offset in preview.offsets {
+                committed.entry(offset.topic).or_default().push(offset.partition);
+            }
+            let mut topics = committed.keys();
+            if !topics.all(|topic| view.may_with_topic(topic, Operation::Describe)) {
+                let why =
+                    "the group has offsets for topics that you may not describe; name the topics to reset";
+                return refused(kafka_error(ErrorCode::TopicAuthorizationFailed, why));
+            }
+            let named = committed.into_iter();
+            request.topics = named
+                .map(|(topic, partitions)| AssignedTopic { topic, partitions })
+                .collect();
+        }
+        let named = request.topics.iter().map(|topic| topic.topic.as_str());
+        if let Err(error) = may_commit(&view, named) {
+            return refused(error);
         }
         self.administer(Reset(request), reach).await
+    }
+
+    /// Whether the caller may read a member's subscription pattern. A pattern can spell out a topic's name, also before any
+    /// partition of it is assigned, so the caller must be allowed to describe the literal text that it starts with.
+    pub(crate) fn may_see_pattern(&self, pattern: &str) -> bool {
+        let view = self.view();
+        let starts_visible = |alternative: &str| {
+            let text = alternative.trim_start_matches(['^', '(']).replace("\\.", ".");
+            let mut literal = text.split(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c));
+            let prefix = literal.next().unwrap_or_default().trim_end_matches('.');
+            view.may_with_topic(prefix, Operation::Describe)
+        };
+        view.may_with_cluster(Operation::Describe) || pattern.split('|').all(starts_visible)
     }
 
     /// Deletes groups that have no members.
