@@ -9,8 +9,8 @@ use tonic::Status;
 
 use crate::peers::Peers;
 
-/// How long a broker may take to say that it ends.
-const GOODBYE: Duration = Duration::from_secs(3);
+/// How long a broker may take to say that it ends. One with both roles asks the active controller first.
+const GOODBYE: Duration = Duration::from_secs(10);
 
 /// Ends this broker, or asks another one to end.
 #[derive(Clone, Debug)]

@@ -1,6 +1,7 @@
 //! What brokers ask of the active controller. Each request is decided in the event loop and answered
 //! when its decision is committed.
 
+mod majority;
 mod voters;
 
 use std::sync::Arc;
@@ -17,17 +18,17 @@ use protocol::grpc::v1::{
     CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply, CreateTopicsRequest, DeleteAclsReply,
     DeleteAclsRequest, DeleteTopicsReply, DeleteTopicsRequest, DescribeBalanceReply, DescribeBalanceRequest,
     DescribeQuorumReply, DescribeQuorumRequest, DrainBrokerReply, DrainBrokerRequest, ElectLeadersReply,
-    ElectLeadersRequest, KafkaError, QuorumMember, RecoverPartitionsReply, RecoverPartitionsRequest,
-    RemoveVoterReply, RemoveVoterRequest, UnregisterBrokerReply, UnregisterBrokerRequest,
-    UpdateFeaturesReply, UpdateFeaturesRequest,
+    ElectLeadersRequest, KafkaError, PrepareShutdownReply, PrepareShutdownRequest, QuorumMember,
+    RecoverPartitionsReply, RecoverPartitionsRequest, RemoveVoterReply, RemoveVoterRequest,
+    UnregisterBrokerReply, UnregisterBrokerRequest, UpdateFeaturesReply, UpdateFeaturesRequest,
 };
 use protocol::{BrokerId, DirectoryId, ErrorCode, Offset, TopicId};
-use tokio::sync::{mpsc, watch};
-use tokio::time::timeout;
+use tokio::sync::{Mutex, mpsc, watch};
+use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 
 use crate::balance_description;
-use crate::decisions::{self, Balance, Outcome, View};
+use crate::decisions::{self, Balance, Outcome, StoppingVoters, View};
 use crate::event_loop::{
     ActiveController, ActiveView, Applied, Call, CallError, CallResult, Event, LoopWatches,
 };
@@ -51,6 +52,10 @@ pub(crate) struct ControllerService {
     applied: watch::Receiver<Applied>,
     balance: watch::Receiver<Balance>,
     images: watch::Receiver<Arc<ClusterImage>>,
+    /// Held while a voter's shutdown or removal is decided, so that two requests cannot count on each other's voter.
+    stopping: Arc<Mutex<StoppingVoters>>,
+    /// The origin of the times in `stopping`.
+    started: Instant,
 }
 
 /// A decision's result, or the error that the whole request is refused with.
@@ -71,6 +76,8 @@ impl ControllerService {
             active: watches.active.clone(),
             applied: watches.applied.clone(),
             balance: watches.balance.clone(),
+            stopping: Arc::default(),
+            started: Instant::now(),
         }
     }
 
@@ -480,6 +487,14 @@ impl Controller for ControllerService {
         request: Request<RemoveVoterRequest>,
     ) -> Result<Response<RemoveVoterReply>, Status> {
         Ok(Response::new(self.remove_from_quorum(request.get_ref()).await))
+    }
+
+    async fn prepare_shutdown(
+        &self,
+        request: Request<PrepareShutdownRequest>,
+    ) -> Result<Response<PrepareShutdownReply>, Status> {
+        let header = self.allow_shutdown(BrokerId(request.get_ref().node_id)).await;
+        Ok(Response::new(PrepareShutdownReply { header: Some(header) }))
     }
 
     async fn describe_quorum(

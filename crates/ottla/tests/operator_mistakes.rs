@@ -1,8 +1,10 @@
 //! Folders that are missing, old or not the right ones for one start: nothing is lost by it, and the next start with
-//! the right ones has everything.
+//! the right ones has everything. `commands` has the commands that would do harm.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
+#[path = "operator_mistakes/commands.rs"]
+mod commands;
 #[path = "support/mod.rs"]
 mod support;
 

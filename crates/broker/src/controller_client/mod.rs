@@ -24,9 +24,9 @@ use protocol::grpc::v1::{
     CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply, CreateTopicsRequest, DeleteAclsReply,
     DeleteAclsRequest, DeleteTopicsReply, DeleteTopicsRequest, DescribeBalanceReply, DescribeBalanceRequest,
     DescribeQuorumReply, DescribeQuorumRequest, DrainBrokerReply, DrainBrokerRequest, ElectLeadersReply,
-    ElectLeadersRequest, RecoverPartitionsReply, RecoverPartitionsRequest, RemoveVoterReply,
-    RemoveVoterRequest, UnregisterBrokerReply, UnregisterBrokerRequest, UpdateFeaturesReply,
-    UpdateFeaturesRequest,
+    ElectLeadersRequest, PrepareShutdownReply, PrepareShutdownRequest, RecoverPartitionsReply,
+    RecoverPartitionsRequest, RemoveVoterReply, RemoveVoterRequest, UnregisterBrokerReply,
+    UnregisterBrokerRequest, UpdateFeaturesReply, UpdateFeaturesRequest,
 };
 use protocol::{ErrorCode, Offset};
 use tokio::time::{Instant, timeout_at};
@@ -154,7 +154,37 @@ calls! {
     describe_quorum(DescribeQuorumRequest) -> DescribeQuorumReply, Harmless, Answer;
 }
 
+impl Reply for PrepareShutdownReply {
+    fn header(&self) -> Option<&ControllerReplyHeader> {
+        self.header.as_ref()
+    }
+}
+
 impl ControllerClient {
+    /// Asks whether the quorum can do without a node's controller. An older controller has no such check, and allows it.
+    pub async fn prepare_shutdown(
+        &self,
+        request: PrepareShutdownRequest,
+        deadline: Instant,
+    ) -> Result<PrepareShutdownReply, ControllerError> {
+        self.call(
+            request,
+            deadline,
+            Repeat::Harmless,
+            Visibility::Answer,
+            async |mut rpc, request| match rpc.prepare_shutdown(request).await {
+                Err(status) if status.code() == tonic::Code::Unimplemented => Ok(PrepareShutdownReply {
+                    header: Some(ControllerReplyHeader {
+                        error: Some(protocol::grpc::v1::KafkaError::default()),
+                        ..ControllerReplyHeader::default()
+                    }),
+                }),
+                reply => reply.map(tonic::Response::into_inner),
+            },
+        )
+        .await
+    }
+
     /// Over the controllers that `locator` finds, for a broker whose own view is `images`.
     pub fn new(locator: ControllerLocator, images: ImageStore) -> Self {
         Self {

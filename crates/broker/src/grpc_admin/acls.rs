@@ -47,6 +47,7 @@ pub(super) async fn add(service: &Service, request: AddAclsRequest) -> Result<Ad
     let create = CreateAclsRequest {
         acls: acls.collect::<Result<_, Status>>()?,
         timeout_ms,
+        policy: None,
     };
     let (error, results) = match service.create_acls(create, deadline).await {
         Ok(results) => (None, results),
@@ -65,6 +66,7 @@ pub(super) async fn remove(
     let delete = DeleteAclsRequest {
         filters: vec![filter_to_wire(&filter)],
         timeout_ms,
+        policy: None,
     };
     let removed = match service.delete_acls(delete, deadline).await {
         Ok(removed) => removed.into_iter().next().unwrap_or_default(),

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use protocol::BrokerId;
-use security::quota::{Windows, connection_rate};
+use security::quota::Windows;
 use storage::descriptors::room_for_clients;
 use tokio::time::Instant;
 
-use metadata::configs::{ConnectionCounts, ListenerCounts, NodeDefaults};
+use metadata::configs::{ConnectionCounts, ListenerCounts, NodeDefaults, address_connection_rate};
 
 use crate::{config::ConnectionLimits, session::ImageStore};
 
@@ -168,8 +168,8 @@ impl ConnectionGate {
 
     /// The quota of an address (`connection_creation_rate`), where it has one.
     fn rate_of(&self, address: IpAddr) -> Option<f64> {
-        let (images, _) = self.live.as_ref()?;
-        connection_rate(&images.current().client_quotas, &address.to_string())
+        let (images, node) = self.live.as_ref()?;
+        address_connection_rate(&images.current(), node, &address.to_string())
     }
 
     pub(super) fn admit(&self, address: IpAddr) -> Result<Place, Refused> {

@@ -33,13 +33,14 @@ impl Service {
     /// One result for each ACL, in the order of the request.
     pub(crate) async fn create_acls(
         &self,
-        request: CreateAclsRequest,
+        mut request: CreateAclsRequest,
         deadline: Instant,
     ) -> Result<Vec<KafkaError>, ControllerError> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         self.authorizer(grant)?;
         let names = request.acls.iter().map(|acl| acl.resource_name.as_str());
         self.note_change("create ACLs", names);
+        request.policy = Some(self.access_policy(grant));
         let controller = &self.broker(grant).controller;
         Ok(controller.create_acls(request, deadline).await?.results)
     }
@@ -47,7 +48,7 @@ impl Service {
     /// What each filter has removed, in the order of the request.
     pub(crate) async fn delete_acls(
         &self,
-        request: DeleteAclsRequest,
+        mut request: DeleteAclsRequest,
         deadline: Instant,
     ) -> Result<Vec<DeletedAcls>, ControllerError> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
@@ -57,6 +58,7 @@ impl Service {
             .iter()
             .map(|filter| filter.resource_name.as_deref().unwrap_or("every resource"));
         self.note_change("delete ACLs", names);
+        request.policy = Some(self.access_policy(grant));
         let controller = &self.broker(grant).controller;
         Ok(controller.delete_acls(request, deadline).await?.results)
     }

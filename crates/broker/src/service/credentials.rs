@@ -81,6 +81,7 @@ impl Service {
         } else {
             let users = request.changes.iter().map(|change| change.user.as_str());
             self.note_change("alter SCRAM credentials", users);
+            request.policy = Some(self.access_policy(grant));
             let controller = &self.broker(grant).controller;
             controller.alter_scram_credentials(request, deadline).await?.users
         };
@@ -118,6 +119,7 @@ impl Service {
         let request = AlterScramCredentialsRequest {
             changes: changes.collect(),
             timeout_ms,
+            policy: None,
         };
         let results = self.alter_scram_credentials(request, deadline).await?;
         Ok(results.into_iter().next().and_then(|result| result.error))

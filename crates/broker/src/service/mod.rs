@@ -4,6 +4,7 @@
 //! one [`Caller`]. Every operation is authorized here, whichever door it came through (`access`).
 
 mod access;
+mod access_policy;
 mod acls;
 mod at_leaders;
 mod byte_rates;

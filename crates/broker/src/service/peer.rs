@@ -21,6 +21,9 @@ impl Service {
     pub(crate) async fn shut_down_broker(&self, id: BrokerId) -> Result<(), Status> {
         let allowed = self.authorize_cluster(Operation::Alter);
         let grant = allowed.map_err(|_| Status::permission_denied("not authorized to end brokers"))?;
+        if id == self.broker_id() {
+            self.check_quorum_survives_shutdown(grant).await?;
+        }
         self.note_change("shut down broker", [id.to_string().as_str()]);
         self.broker(grant).shutdown.end(id).await
     }

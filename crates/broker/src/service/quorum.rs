@@ -1,14 +1,23 @@
 //! Controllers are added to the quorum and removed from it (KIP-853).
 
+use std::time::Duration;
+
+use metadata::configs::list_items;
 use protocol::ErrorCode;
-use protocol::grpc::v1::{AddVoterReply, AddVoterRequest, RemoveVoterReply, RemoveVoterRequest};
+use protocol::grpc::v1::{
+    AddVoterReply, AddVoterRequest, PrepareShutdownRequest, RemoveVoterReply, RemoveVoterRequest,
+};
 use security::acl::Operation;
 use tokio::time::Instant;
+use tonic::Status;
 
 use super::Service;
 use super::access::Grant;
 use super::changes::not_allowed;
 use crate::controller_client::ControllerError;
+
+/// How long a shutdown waits for the active controller; less than a forwarding broker waits for this one.
+const SHUTDOWN_CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl Service {
     /// Adds a controller to the quorum of `cluster_id`, where one is named.
@@ -35,6 +44,29 @@ impl Service {
         self.note_change("remove controller", [request.node_id.to_string().as_str()]);
         let controller = &self.broker(grant).controller;
         controller.remove_voter(request, deadline).await
+    }
+
+    /// Rejects this node's shutdown if it is a controller too and the quorum needs its vote.
+    pub(super) async fn check_quorum_survives_shutdown(&self, grant: Grant) -> Result<(), Status> {
+        let broker = self.broker(grant);
+        let roles = broker.config.node_defaults.value("process.roles");
+        if !roles.is_some_and(|roles| list_items(roles).contains(&"controller")) {
+            return Ok(());
+        }
+        let node_id = broker.config.node_id.get();
+        let deadline = Instant::now() + SHUTDOWN_CHECK_TIMEOUT;
+        match broker
+            .controller
+            .prepare_shutdown(PrepareShutdownRequest { node_id }, deadline)
+            .await
+        {
+            Ok(_) => Ok(()),
+            Err(ControllerError::Refused { message, .. }) => Err(Status::failed_precondition(message)),
+            Err(error) => Err(Status::failed_precondition(format!(
+                "node {node_id} is also a controller, and it is not known whether the quorum can do without it: {error}. \
+                 To stop the node anyway, send it SIGTERM"
+            ))),
+        }
     }
 
     fn may_change_quorum(&self, cluster_id: Option<&str>) -> Result<Grant, ControllerError> {

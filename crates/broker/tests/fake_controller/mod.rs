@@ -352,6 +352,13 @@ impl Controller for Services {
         }))
     }
 
+    async fn prepare_shutdown(
+        &self,
+        _: Request<protocol::grpc::v1::PrepareShutdownRequest>,
+    ) -> Result<Response<protocol::grpc::v1::PrepareShutdownReply>, Status> {
+        Err(Status::unimplemented("not in these tests"))
+    }
+
     async fn unregister_broker(
         &self,
         _: Request<UnregisterBrokerRequest>,

@@ -77,12 +77,31 @@ impl ControllerService {
             Ok(_) => {
                 let directory = DirectoryId::from_slice(&request.directory_id).filter(|id| !id.is_zero());
                 let node_id = BrokerId(request.node_id);
-                let deadline = Instant::now() + CHANGE_TIMEOUT;
-                self.changed(self.node.remove_voter(node_id, directory, deadline).await)
+                self.changed(self.remove_if_majority_remains(node_id, directory).await)
             }
             Err(header) => header,
         };
         RemoveVoterReply { header: Some(header) }
+    }
+
+    async fn remove_if_majority_remains(
+        &self,
+        node_id: BrokerId,
+        directory: Option<DirectoryId>,
+    ) -> Result<Offset, QuorumChangeError> {
+        let stopping = self.stopping.lock().await;
+        let mut remaining = self.voter_ids();
+        if remaining.remove(&node_id) {
+            let missing = self.missing_majority(&stopping, &remaining).await;
+            if !self.active.borrow().is_self {
+                return Err(QuorumChangeError::NotLeader);
+            }
+            if !missing.is_empty() {
+                return Err(QuorumChangeError::NoMajority(missing));
+            }
+        }
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
+        self.node.remove_voter(node_id, directory, deadline).await
     }
 
     /// Whether this controller is active, and the cluster has agreed that its voters may change. The image says so.

@@ -12,7 +12,11 @@ use security::{
     acl::{AclBinding, AclFilter, AclSet, PatternFilter},
 };
 
-use super::{AccessError, Outcome, View, kafka_error, success};
+use super::{
+    AccessError, Outcome, View, kafka_error,
+    lockout::{LockoutGuard, is_on_cluster},
+    success,
+};
 
 /// How many ACLs, credentials or quotas one request changes at most, as in Kafka.
 pub const MAX_ACCESS_CHANGES: usize = 10_000;
@@ -30,20 +34,24 @@ pub(super) fn check_request(image: &ClusterImage, changes: usize) -> Result<(), 
     }
 }
 
-/// Adds ACLs, each judged by itself. One that exists is a success, as in Kafka.
+/// Adds ACLs, each validated by itself. One that exists is a success, as in Kafka. If the new ACLs on the cluster would
+/// together lock out the last administrator, all of those are rejected.
 pub fn create_acls(view: View<'_>, request: &CreateAclsRequest) -> Outcome<Vec<KafkaError>> {
     let checked = check_request(view.image, request.acls.len());
+    let acls = request.acls.iter();
+    let acls: Vec<_> = acls
+        .map(|wish| checked.clone().and_then(|()| valid(wish)))
+        .collect();
+    let guard = request.policy.as_ref().map(LockoutGuard::new);
+    let lockout = guard.and_then(|guard| guard.check_acls(view.image, acls.iter().flatten(), []).err());
     let mut made = BTreeSet::new();
-    let results = request.acls.iter().map(|wish| {
-        let acl = checked.clone().and_then(|()| valid(wish));
-        match acl {
-            Ok(acl) => {
-                if !view.image.acls.contains(&acl) {
-                    made.insert(acl);
-                }
-                success()
-            }
-            Err(error) => kafka_error(&error),
+    let results = acls.into_iter().map(|acl| match (acl, &lockout) {
+        (Err(error), _) => kafka_error(&error),
+        (Ok(acl), _) if view.image.acls.contains(&acl) => success(),
+        (Ok(acl), Some(error)) if is_on_cluster(&acl) => kafka_error(error),
+        (Ok(acl), _) => {
+            made.insert(acl);
+            success()
         }
     });
     let reply = results.collect();
@@ -60,20 +68,32 @@ fn valid(wish: &Acl) -> Result<AclBinding, AccessError> {
     Ok(acl)
 }
 
-/// Removes the ACLs that filters mean. One that two filters mean is named by both.
+/// Removes the ACLs that filters mean. One that two filters mean is named by both. If that would lock out the last
+/// administrator, every filter that matches an ACL on the cluster is rejected and removes nothing.
 pub fn delete_acls(view: View<'_>, request: &DeleteAclsRequest) -> Outcome<Vec<DeletedAcls>> {
     let filters = request.filters.iter();
     let filters: Vec<_> = filters.map(access::filter_from_wire).collect();
     match find(&view.image.acls, &filters) {
-        Ok(found) => {
+        Ok(mut found) => {
+            let guard = request.policy.as_ref().map(LockoutGuard::new);
+            let lockout =
+                guard.and_then(|guard| guard.check_acls(view.image, [], found.iter().flatten()).err());
+            let errors = filters
+                .into_iter()
+                .zip(&mut found)
+                .map(|(filter, acls)| match (filter, &lockout) {
+                    (Err(why), _) => kafka_error(&AccessError::Invalid(why)),
+                    (Ok(_), Some(error)) if acls.iter().any(is_on_cluster) => {
+                        acls.clear();
+                        kafka_error(error)
+                    }
+                    (Ok(_), _) => success(),
+                });
+            let errors: Vec<_> = errors.collect();
             let gone: BTreeSet<&AclBinding> = found.iter().flatten().collect();
             let records = gone.into_iter().map(access::remove_acl_record).collect();
-            let results = filters.into_iter().zip(&found).map(|(filter, acls)| DeletedAcls {
-                error: Some(
-                    filter
-                        .err()
-                        .map_or_else(success, |why| kafka_error(&AccessError::Invalid(why))),
-                ),
+            let results = errors.into_iter().zip(&found).map(|(error, acls)| DeletedAcls {
+                error: Some(error),
                 acls: acls.iter().map(access::acl_to_wire).collect(),
             });
             Outcome {

@@ -18,7 +18,7 @@ use protocol::{
 };
 
 use super::{
-    AlterConfigsError, Outcome, View, elections::all_partitions, kafka_error,
+    AlterConfigsError, Outcome, View, elections::all_partitions, internal_topics, kafka_error,
     partition_change::PartitionChange, success,
 };
 
@@ -142,6 +142,13 @@ fn alter(
     let changed = with_consequences(view, &resource, made)?;
     check_cleaner(view.image, &changed.0, &resource)?;
     match &resource {
+        ConfigResource::Broker(id) => {
+            let broker = NodeDefaults::of_broker(*id, view.defaults.values().clone());
+            internal_topics::check_cleanup_policy(view.image, &changed.0, &broker)?;
+        }
+        _ => internal_topics::check_cleanup_policy(view.image, &changed.0, view.defaults)?,
+    }
+    match &resource {
         ConfigResource::Group(group) => {
             GroupTimes::set_for(&changed.0, group).check(&changed.0, view.defaults)?;
         }
@@ -211,7 +218,34 @@ fn changed_value(
         }
     };
     validate(scope, &change.key, &value)?;
+    check_batch_limit(resource, &change.key, &value)?;
     Ok(Some(value))
+}
+
+/// Rejects a size limit that no record batch meets, if it would apply to the coordinators' writes too.
+fn check_batch_limit(resource: &ConfigResource, key: &str, value: &str) -> Result<(), ConfigError> {
+    /// A batch header and one record without key or value.
+    const SMALLEST_BATCH: i64 = 68;
+    let limit = match resource {
+        ConfigResource::Broker(_) | ConfigResource::ClusterDefault => "message.max.bytes",
+        ConfigResource::Topic(name) if name.is_internal() => "max.message.bytes",
+        ConfigResource::Topic(_) | ConfigResource::Group(_) => return Ok(()),
+    };
+    if key == limit
+        && value
+            .trim()
+            .parse()
+            .is_ok_and(|bytes: i64| bytes < SMALLEST_BATCH)
+    {
+        return Err(ConfigError::InvalidValue {
+            key: key.to_owned(),
+            value: value.to_owned(),
+            why: format!(
+                "every write would be rejected, since the smallest record batch has {SMALLEST_BATCH} bytes"
+            ),
+        });
+    }
+    Ok(())
 }
 
 /// Adds what the changed keys mean for partitions.

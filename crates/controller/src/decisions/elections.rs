@@ -1,16 +1,17 @@
 //! Elections on request, and the rebalance towards preferred leaders.
 
-use metadata::ClusterImage;
+use metadata::{AssignmentOrigin, ClusterImage};
 use protocol::{
     BrokerId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
+    features::REASSIGNMENT,
     grpc::v1::{
-        ElectLeadersRequest, KafkaError, MetadataRecord, PartitionRecovery, PartitionRef, PartitionResult,
-        RecoverPartitionsRequest,
+        ElectLeadersRequest, KafkaError, MetadataRecord, MoveReason, PartitionRecovery, PartitionRef,
+        PartitionResult, RecoverPartitionsRequest,
     },
 };
 
 use super::{
-    ElectionError, Outcome, View, kafka_error,
+    ElectionError, Outcome, ReassignmentError, View, kafka_error,
     partition_change::{Election, PartitionChange},
     success,
 };
@@ -74,7 +75,7 @@ pub fn rebalance_leaders(view: View<'_>, max: usize) -> Outcome<usize> {
 }
 
 /// Elects replicas that may lack records, for partitions that nobody leads and that are still as they were when an
-/// operator compared their replicas' logs.
+/// operator compared their replicas' logs. If every replica's broker is down, another broker may lead with an empty log.
 pub fn recover_partitions(view: View<'_>, request: &RecoverPartitionsRequest) -> Outcome<Vec<KafkaError>> {
     let mut made = Vec::new();
     let mut seen = std::collections::BTreeSet::new();
@@ -106,16 +107,36 @@ fn recover(
     tp: TopicPartition,
     wish: &PartitionRecovery,
 ) -> Result<MetadataRecord, ElectionError> {
-    let (shown, current) = (
-        PartitionEpoch(wish.partition_epoch),
-        view.image
-            .partition(tp)
-            .map(|partition| partition.partition_epoch),
-    );
-    match current {
-        Some(current) if current != shown => Err(ElectionError::ChangedSince { shown, current }),
-        _ => elect(view, tp, Election::Chosen(BrokerId(wish.leader))),
+    let change = PartitionChange::of(view, tp).ok_or(ElectionError::UnknownPartition)?;
+    let (partition, leader) = (change.old(), BrokerId(wish.leader));
+    let (shown, current) = (PartitionEpoch(wish.partition_epoch), partition.partition_epoch);
+    if current != shown {
+        return Err(ElectionError::ChangedSince { shown, current });
     }
+    if partition.leader.is_some() || partition.replicas.contains(&leader) || !view.is_eligible(leader) {
+        return elect(view, tp, Election::Chosen(leader));
+    }
+    let is_running = |id: &&BrokerId| view.image.brokers.get(*id).is_some_and(|broker| !broker.fenced);
+    if let Some(&running) = partition.replicas.iter().find(is_running) {
+        return Err(ElectionError::ReplicaAvailable(running));
+    }
+    let level = view.image.metadata_version();
+    if level < REASSIGNMENT {
+        return Err(ReassignmentError::Level(level).into());
+    }
+    let room = view.replica_limits.check(view.image, &[vec![leader]]);
+    room.map_err(ReassignmentError::from)?;
+    let origin = AssignmentOrigin {
+        reason: MoveReason::Operator,
+        pinned: Vec::new(),
+        named_while_drained: Vec::new(),
+    };
+    change
+        .replacing_first_with(leader)
+        .with_origin(origin)
+        .electing(Election::Chosen(leader))
+        .record(|id| view.is_eligible(id))
+        .ok_or(ElectionError::NoneAvailable)
 }
 
 fn elect(view: View<'_>, tp: TopicPartition, election: Election) -> Result<MetadataRecord, ElectionError> {

@@ -67,6 +67,12 @@ pub enum ElectionError {
     /// No replica is alive.
     #[error("no replica is alive that could lead")]
     NoneAvailable,
+    /// A broker without a replica may lead only if every replica's broker is down.
+    #[error("broker {0} has a replica and is running: compare the replicas again")]
+    ReplicaAvailable(BrokerId),
+    /// The partition cannot get a replica on another broker.
+    #[error(transparent)]
+    Replacement(#[from] ReassignmentError),
     /// An operator decided by what the partition was.
     #[error(
         "the partition has changed since its replicas were compared (epoch {shown}, now {current}): look again"
@@ -266,6 +272,17 @@ pub enum TopicError {
     /// `delete.topic.enable=false`.
     #[error("topics cannot be deleted: delete.topic.enable is false")]
     DeletionDisabled,
+    /// A coordinator keeps its state in the topic.
+    #[error(
+        "{topic} is in use by the coordinators: deleting it {consequence}. To delete it anyway, stop those clients and \
+         run `ottla configs alter --cluster --set ottla.internal.topic.deletion.enable=true` first"
+    )]
+    Internal {
+        /// The topic.
+        topic: TopicName,
+        /// What would be lost.
+        consequence: &'static str,
+    },
     /// The request names a topic twice.
     #[error("the request names the topic twice")]
     NamedTwice,
@@ -369,6 +386,18 @@ pub enum AccessError {
         "the request has too many filters for {0} ACLs: send fewer at a time, or such that say everything of an ACL"
     )]
     TooManyFilters(usize),
+    /// The ACLs on the cluster would allow ALTER to nobody who can log in.
+    #[error(
+        "this would lock out the last administrator: nobody who can log in would have ALTER on the cluster. First allow \
+         it to a user who can log in, or add one to super.users"
+    )]
+    LastAdministratorAcl,
+    /// No super user, or no administrator at all, could log in any more.
+    #[error(
+        "this would lock out the last administrator: user {0:?} would have no credential that the listeners accept. \
+         First give a password to another administrator, who must be in super.users if {0:?} is"
+    )]
+    LastAdministratorLogin(String),
 }
 
 impl KafkaCode for AccessError {
@@ -380,7 +409,10 @@ impl KafkaCode for AccessError {
             Self::NoCredential { .. } => ErrorCode::ResourceNotFound,
             Self::NamedTwice(_) => ErrorCode::DuplicateResource,
             Self::Mechanism(_) => ErrorCode::UnsupportedSaslMechanism,
-            Self::TooMany(_) | Self::TooManyFilters(_) => ErrorCode::PolicyViolation,
+            Self::TooMany(_)
+            | Self::TooManyFilters(_)
+            | Self::LastAdministratorAcl
+            | Self::LastAdministratorLogin(_) => ErrorCode::PolicyViolation,
         }
     }
 }
@@ -416,7 +448,8 @@ impl KafkaCode for ElectionError {
             Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
             Self::NotNeeded => ErrorCode::ElectionNotNeeded,
             Self::PreferredNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
-            Self::NoneAvailable => ErrorCode::EligibleLeadersNotAvailable,
+            Self::NoneAvailable | Self::ReplicaAvailable(_) => ErrorCode::EligibleLeadersNotAvailable,
+            Self::Replacement(error) => error.code(),
             Self::ChangedSince { .. } => ErrorCode::InvalidUpdateVersion,
         }
     }
@@ -462,7 +495,7 @@ impl KafkaCode for TopicError {
             Self::Partitions(_) => ErrorCode::InvalidPartitions,
             Self::ReplicationFactor(_) => ErrorCode::InvalidReplicationFactor,
             Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
-            Self::TooMany(_) | Self::TooManyReplicas(_) => ErrorCode::PolicyViolation,
+            Self::TooMany(_) | Self::TooManyReplicas(_) | Self::Internal { .. } => ErrorCode::PolicyViolation,
             Self::Config(_) | Self::NullValue(_) => ErrorCode::InvalidConfig,
             Self::Unfit(_) => ErrorCode::UnknownServerError,
         }

@@ -48,12 +48,13 @@ pub fn update_features(
         .iter()
         .map(|update| judge(view.image, update, survey))
         .collect();
-    let refused = judged.iter().any(Result::is_err);
+    // Tools show only the first error, so every feature carries the reason.
+    let reason = judged.iter().find_map(|judged| judged.as_ref().err());
     let reply = request.updates.iter().zip(&judged).map(|(update, judged)| {
-        let error = match judged {
-            Err(why) => refusal(why.clone()),
-            Ok(_) if refused => refusal("another feature of this request was refused".to_owned()),
-            Ok(_) => success(),
+        let error = match (judged, reason) {
+            (Err(why), _) => refusal(why.clone()),
+            (Ok(_), Some(why)) => refusal(format!("another feature of this request was refused: {why}")),
+            (Ok(_), None) => success(),
         };
         NamedError {
             name: update.name.clone(),
@@ -61,7 +62,7 @@ pub fn update_features(
         }
     });
     let reply = reply.collect();
-    if refused || request.validate_only {
+    if reason.is_some() || request.validate_only {
         return Outcome::unchanged(reply);
     }
     let changes = request.updates.iter().zip(&judged);

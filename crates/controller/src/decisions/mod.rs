@@ -30,6 +30,8 @@ mod features;
 mod found_directories;
 mod free_space;
 mod full_disks;
+mod internal_topics;
+mod lockout;
 mod partition_change;
 mod placement;
 mod producer_ids;
@@ -39,6 +41,7 @@ mod recovered;
 mod replica_limits;
 mod scram;
 mod session_tracker;
+mod stopping_voters;
 mod topics;
 
 pub use acls::{MAX_ACCESS_CHANGES, create_acls, delete_acls};
@@ -67,6 +70,7 @@ pub use recovered::recover_replicas;
 pub use replica_limits::{ReplicaLimits, TooManyReplicas};
 pub use scram::alter_scram_credentials;
 pub use session_tracker::{Now, ProbeResult, SessionAction, SessionId, SessionOver, SessionTracker};
+pub use stopping_voters::StoppingVoters;
 pub use topics::{MAX_PARTITIONS_PER_REQUEST, create_partitions, create_topics, delete_topics};
 
 use std::sync::Arc;

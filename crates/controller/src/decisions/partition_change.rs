@@ -135,6 +135,18 @@ impl<'a> PartitionChange<'a> {
         self
     }
 
+    /// Puts an empty replica on `broker` in place of the preferred leader, at once, and ends a reassignment. The broker
+    /// chooses the directory.
+    pub(super) fn replacing_first_with(mut self, broker: BrokerId) -> Self {
+        let others = self.old.target().into_iter().skip(1);
+        self.keep_replicas([broker].into_iter().chain(others).collect(), &mut |_| {
+            DirectoryId::ZERO
+        });
+        self.new.adding.clear();
+        self.new.removing.clear();
+        self
+    }
+
     /// Goes back to the replicas from before the reassignment.
     pub(super) fn with_original(mut self) -> Self {
         self.keep_replicas(self.old.original(), &mut |_| DirectoryId::ZERO);

@@ -61,6 +61,12 @@ fn alter(
         if let Some(value) = change.value {
             key.check(entity, value)
                 .map_err(|error| invalid(error.to_string()))?;
+            if key == QuotaKey::ConnectionCreationRate && value < 1.0 {
+                return Err(invalid(format!(
+                    "{}={value} would admit no connection: the least is 1",
+                    change.key
+                )));
+            }
         }
         let old = known.and_then(|values| values.get(&key)).copied();
         if old != change.value {

@@ -8,10 +8,11 @@ use protocol::grpc::v1::{
 };
 use security::scram::{ITERATIONS, ScramMechanism};
 
-use super::{AccessError, Outcome, View, acls::check_request, kafka_error, success};
+use super::{AccessError, Outcome, View, acls::check_request, kafka_error, lockout::LockoutGuard, success};
 
 /// Sets and removes credentials, user by user: all that a request wants for a user, or nothing. One that is named twice
-/// for a mechanism is refused, since nobody could say which password holds.
+/// for a mechanism is refused, since nobody could say which password holds. The last administrators keep their
+/// credentials.
 pub fn alter_scram_credentials(
     view: View<'_>,
     request: &AlterScramCredentialsRequest,
@@ -26,12 +27,27 @@ pub fn alter_scram_credentials(
         }
         changes.push(change);
     }
+    let altered = order
+        .iter()
+        .map(|user| checked.clone().and_then(|()| alter(view, user, &by_user[user])));
+    let altered: Vec<_> = altered.collect();
+    let removes = request.changes.iter().any(|change| change.credential.is_none());
+    let indispensable = match &request.policy {
+        Some(policy) if removes => {
+            let all: Vec<_> = altered.iter().flatten().flatten().cloned().collect();
+            LockoutGuard::new(policy).indispensable_users(view.image, &all)
+        }
+        _ => BTreeSet::new(),
+    };
     let mut records = Vec::new();
     let reply = order
         .into_iter()
-        .map(|user| {
-            let altered = checked.clone().and_then(|()| alter(view, user, &by_user[user]));
+        .zip(altered)
+        .map(|(user, altered)| {
             let error = match altered {
+                Ok(_) if indispensable.contains(user) => {
+                    kafka_error(&AccessError::LastAdministratorLogin(user.to_owned()))
+                }
                 Ok(made) => {
                     records.extend(made);
                     success()

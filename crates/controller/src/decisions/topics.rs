@@ -16,7 +16,7 @@ use protocol::{
     },
 };
 
-use super::{Outcome, Placer, TopicError, View, kafka_error, success};
+use super::{Outcome, Placer, TopicError, View, internal_topics, kafka_error, success};
 
 /// How many partitions one request may make, as in Kafka.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
@@ -90,7 +90,18 @@ fn create_topic(
             .iter()
             .map(|config| records::config_record(&resource, &config.key, config.value.as_deref())),
     );
+    if name.is_internal() && !wish.configs.iter().any(|config| config.key == "cleanup.policy") {
+        // Created by hand, ahead of its coordinator: it must not inherit the default, which is `delete`.
+        made.push(records::config_record(
+            &resource,
+            "cleanup.policy",
+            Some("compact"),
+        ));
+    }
     let configured = working.image.speculate(&made)?;
+    if name.is_internal() {
+        internal_topics::check_cleanup_policy(&working.image, &configured, working.view.defaults)?;
+    }
     TopicSettings::check(&configured, &name, working.view.defaults)?;
     let is_explicit = !wish.assignments.is_empty();
     made.extend(working.partition_records(&configured, id, 0, &assignments, is_explicit));
@@ -225,7 +236,7 @@ pub fn delete_topics(view: View<'_>, request: &DeleteTopicsRequest) -> Outcome<V
             if named_twice.contains(&id) {
                 Err(TopicError::NamedTwice)
             } else {
-                Ok((id, name))
+                internal_topics::check_deletion(view, &name).map(|()| (id, name))
             }
         });
         match result {

@@ -42,7 +42,11 @@ fn acl(topic: &str, operation: i32) -> Acl {
 }
 
 fn create(cluster: &mut Cluster, acls: Vec<Acl>) -> Vec<ErrorCode> {
-    let request = CreateAclsRequest { acls, timeout_ms: 0 };
+    let request = CreateAclsRequest {
+        acls,
+        timeout_ms: 0,
+        policy: None,
+    };
     let outcome = decisions::create_acls(cluster.view(), &request);
     codes(&cluster.commit(outcome))
 }
@@ -51,6 +55,7 @@ fn delete(cluster: &mut Cluster, filters: Vec<AclFilter>) -> Vec<(ErrorCode, Vec
     let request = DeleteAclsRequest {
         filters,
         timeout_ms: 0,
+        policy: None,
     };
     let outcome = decisions::delete_acls(cluster.view(), &request);
     let results = cluster.commit(outcome).into_iter();
@@ -78,6 +83,7 @@ fn alter(cluster: &mut Cluster, changes: Vec<ScramCredentialRecord>) -> Vec<(Str
     let request = AlterScramCredentialsRequest {
         changes,
         timeout_ms: 0,
+        policy: None,
     };
     let outcome = decisions::alter_scram_credentials(cluster.view(), &request);
     let users = cluster.commit(outcome).into_iter();

@@ -1,8 +1,21 @@
 //! How many client connections a broker takes, and how fast.
 
+use security::quota::connection_rate;
+
+use super::def::Synonym;
 use super::listener_keys::listener_prefix;
-use super::resolve::{NodeDefaults, node_setting};
+use super::resolve::{ConfigSource, NodeDefaults, node_setting, node_values};
 use crate::ClusterImage;
+
+/// Limits that admit no client when they are 0.
+pub(super) const CONNECTION_LIMITS: [&str; 3] = [
+    "max.connections",
+    "max.connections.per.ip",
+    "max.connection.creation.rate",
+];
+
+/// The built-in default of these limits.
+const UNLIMITED: u32 = i32::MAX as u32;
 
 /// `max.connections`, `max.connections.per.ip` and `max.connection.creation.rate`, which may change while the broker runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,9 +55,31 @@ impl ConnectionCounts {
     /// What holds on the node at this image.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         Self {
-            total: node_setting(image, node, "max.connections"),
-            per_address: node_setting(image, node, "max.connections.per.ip"),
-            creation_rate: node_setting(image, node, "max.connection.creation.rate"),
+            total: limit(image, node, "max.connections") as usize,
+            per_address: limit(image, node, "max.connections.per.ip") as usize,
+            creation_rate: limit(image, node, "max.connection.creation.rate"),
         }
     }
+}
+
+/// The `connection_creation_rate` quota of an IP address. A rate below 1, which an earlier version may have stored,
+/// would never admit a connection and counts as 1.
+pub fn address_connection_rate(image: &ClusterImage, node: &NodeDefaults, address: &str) -> Option<f64> {
+    let rate = connection_rate(&image.client_quotas, address)?;
+    applies_dynamic_limits(image, node).then_some(rate.max(1.0))
+}
+
+fn applies_dynamic_limits(image: &ClusterImage, node: &NodeDefaults) -> bool {
+    node_setting(image, node, "ottla.dynamic.connection.limits.enable")
+}
+
+/// The nearest value of a limit. A dynamic 0, which an earlier version may have stored, is skipped: no client could
+/// connect to remove it.
+fn limit(image: &ClusterImage, node: &NodeDefaults, key: &'static str) -> u32 {
+    let nearest = node_values(image, Synonym::of(key), node).find_map(|found| {
+        let value: u32 = found.value.trim().parse().ok()?;
+        let is_static = found.source == ConfigSource::StaticBroker;
+        (is_static || (value > 0 && applies_dynamic_limits(image, node))).then_some(value)
+    });
+    nearest.unwrap_or(UNLIMITED)
 }

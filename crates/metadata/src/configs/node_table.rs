@@ -823,6 +823,14 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
          2 GiB, or 5 % of a disk that is smaller than 40 GiB.",
     ),
     fixed(
+        "ottla.dynamic.connection.limits.enable",
+        ConfigKind::Boolean,
+        Some("true"),
+        Valid::Any,
+        "Whether this broker applies connection limits and `connection_creation_rate` quotas that were set at runtime. \
+         Start a broker with `false` if they keep the administrator out.",
+    ),
+    fixed(
         "ottla.flush.threads",
         ConfigKind::Int,
         Some("8"),
@@ -854,6 +862,14 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         Valid::Any,
         "Whether every caller of `/metrics` gets the series that name topics and groups. If it is `false` and there is an \
          authorizer, those series need Describe on the cluster.",
+    ),
+    agreed(
+        "ottla.internal.topic.deletion.enable",
+        ConfigKind::Boolean,
+        Some("false"),
+        Valid::Any,
+        "Whether `__consumer_offsets` and `__transaction_state` may be deleted, which loses all committed offsets or \
+         all transaction state. Read by the active controller.",
     ),
     agreed(
         "ottla.replica.recovery.delay.ms",

@@ -3,6 +3,7 @@
 use super::{
     GROUP_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS,
     absent::is_known_but_absent,
+    connection_limits::CONNECTION_LIMITS,
     def::{ConfigDef, ConfigError, ConfigKind, UpdateMode, Valid, list_items},
     group_table::group_def,
     listener_keys,
@@ -90,6 +91,16 @@ pub fn validate(scope: Scope, key: &str, value: &str) -> Result<(), ConfigError>
                 key: key.to_owned(),
                 value: value.to_owned(),
                 why: "nothing can be set for a topic or in a node's file, not here".to_owned(),
+            })
+        }
+        (Scope::Broker | Scope::ClusterDefault, _)
+            if CONNECTION_LIMITS.contains(&key) && value.trim().parse() == Ok(0_i64) =>
+        {
+            Err(ConfigError::InvalidValue {
+                key: key.to_owned(),
+                value: value.to_owned(),
+                why: "no client could connect, not even to undo this; delete the key to remove the limit"
+                    .to_owned(),
             })
         }
         _ => def.check(value).map_err(|error| match error {

@@ -58,6 +58,16 @@ impl FirstUsers {
     }
 }
 
+/// Reports that `--add-scram` was ignored for a directory that was formatted before. This is not an error, because
+/// containers run the same `format --ignore-formatted` command before every start.
+pub(super) fn warn_not_added(dir: &std::path::Path) {
+    eprintln!(
+        "ottla: --add-scram has no effect on {}, which is already formatted: no user was added or changed. Use `ottla \
+         users set-password`. If no administrator can log in, see \"Locked out\" in docs/security.md",
+        dir.display()
+    );
+}
+
 fn first_user(argument: &str) -> anyhow::Result<FirstUser> {
     let expected = "--add-scram expects SCRAM-SHA-256=[name=NAME,password=PASSWORD]";
     let (mechanism, settings) = argument.trim().split_once('=').context(expected)?;

@@ -6,7 +6,7 @@ use anyhow::{Context, bail, ensure};
 use protocol::{ClusterId, DirectoryId};
 use storage::meta_properties;
 
-use super::first_users::FirstUsers;
+use super::first_users::{self, FirstUsers};
 use crate::config::{Layers, NodeConfig};
 
 /// Write the identity of a cluster and a node into its log directories, once, before the first start.
@@ -83,6 +83,9 @@ impl Format {
                 }
                 Some(found) => {
                     found.verify(&dir, Some(&cluster_id), node.node_id)?;
+                    if first_credentials.is_some() && metadata_dir == Some(&dir) {
+                        first_users::warn_not_added(&dir);
+                    }
                     if !self.ignore_formatted {
                         bail!(
                             "{} is formatted already for node {} of this cluster; --ignore-formatted leaves it as it is",

@@ -17,7 +17,10 @@ use controller::first_credentials;
 use protocol::{BrokerId, ClusterId, DirectoryId};
 use storage::meta_properties::{self, MetaProperties};
 
-use super::{certificates, first_users::FirstUsers};
+use super::{
+    certificates,
+    first_users::{self, FirstUsers},
+};
 
 /// Format the directories of all controllers of a new cluster, once.
 ///
@@ -128,6 +131,9 @@ impl FormatQuorum {
             let state = look(&seat.dir)?;
             if let Found::Formatted { identity, .. } = &state {
                 identity.verify(&seat.dir, asked.as_ref(), seat.node_id)?;
+                if first_credentials.is_some() {
+                    first_users::warn_not_added(&seat.dir);
+                }
             }
             found.push(state);
         }

@@ -99,6 +99,7 @@ async fn create(request: Request, message: CreateAclsRequest) -> CreateAclsRespo
     let create = v1::CreateAclsRequest {
         acls: message.creations.into_iter().map(to_wire).collect(),
         timeout_ms,
+        policy: None,
     };
     let results = match request.service.create_acls(create, deadline).await {
         Ok(results) => results.into_iter().map(created).collect(),
@@ -123,6 +124,7 @@ async fn delete(request: Request, message: DeleteAclsRequest) -> DeleteAclsRespo
     let delete = v1::DeleteAclsRequest {
         filters: message.filters.into_iter().map(filter_to_wire).collect(),
         timeout_ms,
+        policy: None,
     };
     let results = match request.service.delete_acls(delete, deadline).await {
         Ok(results) => results,

@@ -34,7 +34,11 @@ async fn handle(
     let (timeout_ms, deadline) = admin::deadline(admin::USUAL_TIMEOUT_MS);
     let Wishes { changes, refused } = wishes(message);
     let users: BTreeSet<String> = changes.iter().map(|change| change.user.clone()).collect();
-    let alter = AlterScramCredentialsRequest { changes, timeout_ms };
+    let alter = AlterScramCredentialsRequest {
+        changes,
+        timeout_ms,
+        policy: None,
+    };
     let results: Vec<_> = match request.service.alter_scram_credentials(alter, deadline).await {
         Ok(altered) => altered.into_iter().chain(refused).collect(),
         // Who may not alter them learns nothing else.

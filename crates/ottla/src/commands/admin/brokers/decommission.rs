@@ -3,10 +3,10 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use protocol::grpc::v1::{
-    AdminDrainBrokerRequest, AdminUnregisterBrokerRequest, BrokerNode, DescribeBrokerRequest,
-    ListBrokersRequest, ShutdownBrokerRequest,
+    AdminDescribeQuorumRequest, AdminDrainBrokerRequest, AdminUnregisterBrokerRequest, BrokerNode,
+    DescribeBrokerRequest, ListBrokersRequest, ShutdownBrokerRequest,
 };
 
 use super::{Admin, answer, check};
@@ -54,9 +54,16 @@ async fn check_room(client: &mut Admin, id: i32) -> anyhow::Result<()> {
 }
 
 pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<ExitCode> {
+    let broker = find(&mut client, id).await?;
+    let broker = broker.with_context(|| format!("no broker {id} is registered"))?;
+    let quorum = answer(client.admin_describe_quorum(AdminDescribeQuorumRequest {}).await)?;
+    let is_voter = quorum.voters.iter().any(|voter| voter.node_id == id);
     ensure!(
-        find(&mut client, id).await?.is_some(),
-        "no broker {id} is registered"
+        !is_voter || broker.fenced,
+        "node {id} is also one of the {} voters of the controller quorum, and decommissioning would stop that voter for \
+         good. Hand its vote over first (`ottla quorum replace {id} HOST:PORT`, or `ottla quorum remove {id}`). To keep \
+         the controller and only move the replicas, use `ottla brokers drain {id}`",
+        quorum.voters.len()
     );
     drain(&mut client, id).await?;
     let mut told = None;
@@ -95,6 +102,11 @@ pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<E
             .as_ref(),
     )?;
     println!("broker {id} is unregistered");
+    if is_voter {
+        println!(
+            "node {id} is still a voter of the controller quorum: `ottla quorum remove {id}` removes it"
+        );
+    }
     Ok(ExitCode::SUCCESS)
 }
 

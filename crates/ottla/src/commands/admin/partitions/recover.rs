@@ -5,8 +5,9 @@ use std::{collections::BTreeMap, process::ExitCode};
 
 use anyhow::ensure;
 use protocol::grpc::v1::{
-    AdminRecoverPartitionsRequest, AssignedTopic, DescribeBrokerRequest, DescribeTopicsRequest,
-    PartitionDescription, PartitionRecovery, ReplicaSize,
+    AdminDescribeBalanceRequest, AdminRecoverPartitionsRequest, AssignedTopic, BrokerNode,
+    DescribeBrokerRequest, DescribeTopicsRequest, ListBrokersRequest, PartitionDescription,
+    PartitionRecovery, ReplicaSize,
 };
 
 use super::super::{Admin, Format, answer, check, confirm, failure, output::Rows};
@@ -49,6 +50,8 @@ struct Case {
     topic: String,
     description: PartitionDescription,
     replicas: Vec<(i32, Found)>,
+    /// The broker that gets an empty replica, if every replica's broker is down.
+    substitute: Option<i32>,
 }
 
 impl Recover {
@@ -112,10 +115,43 @@ impl Recover {
                 topic: topic.name.clone(),
                 description,
                 replicas: Vec::new(),
+                substitute: None,
             }));
         }
         look_at_replicas(client, &mut cases).await;
+        if cases.iter().any(|case| case.choice().is_none()) {
+            let brokers = answer(client.list_brokers(ListBrokersRequest {}).await)?.brokers;
+            let balance = answer(
+                client
+                    .admin_describe_balance(AdminDescribeBalanceRequest {})
+                    .await,
+            );
+            // Only a preference: an older controller does not report drained brokers.
+            let balance = balance.ok().and_then(|response| response.balance);
+            choose_substitutes(&mut cases, brokers, &balance.unwrap_or_default().drained);
+        }
         Ok(cases)
+    }
+}
+
+/// Spreads the partitions whose brokers are all fenced or unregistered over the running brokers, emptiest first. A broker
+/// that is running but did not respond may have records, so its partitions get no substitute.
+fn choose_substitutes(cases: &mut [Case], mut brokers: Vec<BrokerNode>, drained: &[i32]) {
+    brokers.retain(|broker| !broker.fenced);
+    for case in cases.iter_mut().filter(|case| case.choice().is_none()) {
+        if brokers
+            .iter()
+            .any(|broker| case.description.replicas.contains(&broker.broker_id))
+        {
+            continue;
+        }
+        let candidates = brokers.iter_mut().filter(|broker| !broker.in_controlled_shutdown);
+        if let Some(broker) =
+            candidates.min_by_key(|broker| (drained.contains(&broker.broker_id), broker.replicas))
+        {
+            broker.replicas += 1;
+            case.substitute = Some(broker.broker_id);
+        }
     }
 }
 
@@ -191,8 +227,9 @@ impl Case {
         // The first of equals: the order of the replicas is that of the preferred leaders.
         let ranked = self.replicas.iter().rev();
         let ranked = ranked.filter_map(|(broker, found)| Some((rank(found)?, *broker, found)));
-        let best = ranked.max_by_key(|(rank, ..)| *rank)?;
-        Some((best.1, best.2))
+        let best = ranked.max_by_key(|(rank, ..)| *rank);
+        let best = best.map(|(_, broker, found)| (broker, found));
+        best.or_else(|| self.substitute.map(|broker| (broker, &Found::Nothing)))
     }
 
     /// What there is, and what may be lost.
@@ -252,6 +289,11 @@ impl Case {
             .collect();
         let lost = match choice {
             None => "Nobody can lead it before one of them is started.".to_owned(),
+            Some((leader, _)) if self.substitute.is_some() => format!(
+                "Broker {leader} will lead with an empty log. All records of the partition will be lost, even if broker {} \
+                 comes back. If it can be started, do that instead.",
+                silent.join(" or ")
+            ),
             Some((leader, _)) if silent.is_empty() => {
                 format!("Lost is whatever broker {leader} does not have.")
             }
@@ -286,7 +328,40 @@ mod tests {
                 ..PartitionDescription::default()
             },
             replicas,
+            substitute: None,
         }
+    }
+
+    #[test]
+    fn partitions_whose_brokers_are_all_down_are_spread_over_the_others() {
+        let only_on = |broker| {
+            let mut case = case(vec![(broker, Found::Silent("refused".to_owned()))]);
+            case.description.replicas = vec![broker];
+            case
+        };
+        let broker = |broker_id, fenced| BrokerNode {
+            broker_id,
+            fenced,
+            ..BrokerNode::default()
+        };
+        // Broker 1 is fenced, 9 is unregistered, 2 is drained, and 3 runs but did not respond.
+        let mut cases = [only_on(1), only_on(9), only_on(3)];
+        let brokers = vec![
+            broker(1, true),
+            broker(2, false),
+            broker(3, false),
+            broker(4, false),
+        ];
+        choose_substitutes(&mut cases, brokers, &[2]);
+        let leaders = cases
+            .each_ref()
+            .map(|case| case.choice().map(|(leader, _)| leader));
+        assert_eq!(leaders, [Some(3), Some(4), None]);
+        assert!(
+            cases[0]
+                .tell()
+                .contains("All records of the partition will be lost")
+        );
     }
 
     fn leader(replicas: Vec<(i32, Found)>) -> Option<i32> {

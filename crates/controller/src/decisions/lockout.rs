@@ -1,0 +1,186 @@
+//! Rejects ACL and credential changes after which nobody could administer the cluster.
+//!
+//! An administrator is a principal that can log in and has ALTER on the cluster, which is enough to grant every other
+//! right. A request is checked as a whole against the speculative image, so neither a batch nor two concurrent
+//! requests can remove the administrators one by one. A cluster that has no known administrator is not guarded:
+//! changes there can only help.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+
+use metadata::{ClusterImage, access};
+use protocol::grpc::v1::{AccessPolicy, MetadataRecord};
+use security::{
+    Principal,
+    acl::{
+        AclBinding, AclSet, Authorizer, CLUSTER, Client, Operation, Permission, Resource, ResourceType,
+        WithoutAcl,
+    },
+    scram::ScramMechanism,
+};
+
+use super::AccessError;
+
+/// Which principals without a stored credential are assumed to be able to log in.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum External {
+    /// Any, if a listener accepts certificates or tokens.
+    Any,
+    /// Only those named like a certificate's subject. Otherwise a user whose password was removed earlier would count
+    /// as one that has a token.
+    Subjects,
+}
+
+/// A broker's [`AccessPolicy`], parsed.
+pub(super) struct LockoutGuard<'a> {
+    policy: &'a AccessPolicy,
+    authorizer: Authorizer,
+    mechanisms: Vec<ScramMechanism>,
+    other_principals: BTreeSet<Principal>,
+    caller_address: IpAddr,
+}
+
+impl<'a> LockoutGuard<'a> {
+    pub(super) fn new(policy: &'a AccessPolicy) -> Self {
+        let principals = |names: &[String]| {
+            names
+                .iter()
+                .filter_map(|name| Principal::parse(name).ok())
+                .collect()
+        };
+        let mechanisms = policy.scram_mechanisms.iter();
+        Self {
+            policy,
+            authorizer: Authorizer {
+                super_users: principals(&policy.super_users),
+                without_acl: if policy.allow_everyone_if_no_acl {
+                    WithoutAcl::Allow
+                } else {
+                    WithoutAcl::Refuse
+                },
+            },
+            mechanisms: mechanisms
+                .filter_map(|&number| access::mechanism(number).ok())
+                .collect(),
+            other_principals: principals(&policy.other_principals),
+            caller_address: policy
+                .caller_address
+                .parse()
+                .unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)),
+        }
+    }
+
+    /// Checks that an administrator is left once these ACLs are added and removed.
+    pub(super) fn check_acls<'b>(
+        &self,
+        image: &ClusterImage,
+        added: impl IntoIterator<Item = &'b AclBinding>,
+        removed: impl IntoIterator<Item = &'b AclBinding>,
+    ) -> Result<(), AccessError> {
+        let mut after = image.clone();
+        let mut is_changed = false;
+        for acl in added.into_iter().filter(|acl| is_on_cluster(acl)) {
+            is_changed |= after.acls.insert(acl);
+        }
+        for acl in removed.into_iter().filter(|acl| is_on_cluster(acl)) {
+            is_changed |= after.acls.remove(acl);
+        }
+        let has_administrator = |image| !self.administrators(image, External::Any).is_empty();
+        if is_changed && !has_administrator(&after) && has_administrator(image) {
+            return Err(AccessError::LastAdministratorAcl);
+        }
+        Ok(())
+    }
+
+    /// The users that must keep their credentials, because `records` would leave no super user or no administrator
+    /// who can log in. The last super user counts by itself, since only a super user may set its password again.
+    pub(super) fn indispensable_users(
+        &self,
+        image: &ClusterImage,
+        records: &[MetadataRecord],
+    ) -> BTreeSet<String> {
+        let Ok(after) = image.speculate(records) else {
+            return BTreeSet::new();
+        };
+        let super_users = &self.authorizer.super_users;
+        let can_log_in = |principal| self.can_log_in(&after, principal, External::Subjects);
+        if super_users.iter().any(can_log_in) {
+            return BTreeSet::new();
+        }
+        let mut lost = self.administrators(image, External::Subjects);
+        if !self.administrators(&after, External::Subjects).is_empty() {
+            lost.retain(|principal| super_users.contains(principal));
+        }
+        lost.iter().map(|principal| principal.name().to_owned()).collect()
+    }
+
+    fn administrators(&self, image: &ClusterImage, external: External) -> BTreeSet<Principal> {
+        // Every principal that could be one, with the addresses from which it could be allowed. For `User:*` in an ACL,
+        // that name stands for the principals that are not known here.
+        let mut candidates = BTreeSet::new();
+        let users = image
+            .scram_credentials
+            .keys()
+            .map(|(user, _)| Principal::user(user));
+        let named = self.authorizer.super_users.iter().chain(&self.other_principals);
+        let known: BTreeSet<_> = users
+            .chain(named.cloned())
+            .chain([Principal::user("*")])
+            .collect();
+        let mut open_addresses = BTreeSet::from([self.caller_address]);
+        for acl in image.acls.iter().filter(is_on_cluster) {
+            if acl.permission != Permission::Allow {
+                continue;
+            }
+            let network = acl.host.split('/').next().and_then(|host| host.parse().ok());
+            let address = network.unwrap_or(self.caller_address);
+            if acl.principal.as_str() == Principal::EVERYBODY {
+                open_addresses.insert(address);
+            } else {
+                candidates.insert((acl.principal, address));
+            }
+        }
+        let by_name = candidates.into_iter().filter(|(principal, address)| {
+            self.can_log_in(image, principal, external) && self.may_alter(&image.acls, principal, *address)
+        });
+        let others = known.into_iter().filter(|principal| {
+            let may_alter = |&address| self.may_alter(&image.acls, principal, address);
+            self.can_log_in(image, principal, external) && open_addresses.iter().any(may_alter)
+        });
+        by_name.map(|(principal, _)| principal).chain(others).collect()
+    }
+
+    fn can_log_in(&self, image: &ClusterImage, principal: &Principal, external: External) -> bool {
+        let has_credential = |&mechanism: &ScramMechanism| {
+            let key = (principal.name().to_owned(), mechanism);
+            image.scram_credentials.contains_key(&key)
+        };
+        let is_external = match external {
+            External::Any => self.policy.accepts_certificates || self.policy.accepts_tokens,
+            External::Subjects => self.policy.accepts_certificates && principal.name().contains('='),
+        };
+        // Logins of every kind give principals of type User.
+        *principal == Principal::user(principal.name())
+            && (is_external
+                || self.other_principals.contains(principal)
+                || self.mechanisms.iter().any(has_credential))
+    }
+
+    fn may_alter(&self, acls: &AclSet, principal: &Principal, address: IpAddr) -> bool {
+        let cluster = Resource {
+            resource_type: ResourceType::Cluster,
+            name: CLUSTER,
+        };
+        let client = Client { principal, address };
+        !self.policy.has_authorizer
+            || self
+                .authorizer
+                .decide(acls, client, Operation::Alter, cluster)
+                .is_allowed()
+    }
+}
+
+/// Whether an ACL can affect who administers the cluster.
+pub(super) fn is_on_cluster(acl: &AclBinding) -> bool {
+    acl.resource_type == ResourceType::Cluster
+}

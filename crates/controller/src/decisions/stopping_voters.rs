@@ -1,0 +1,48 @@
+//! Whether the quorum keeps a running majority when a voter stops or is removed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::ClusterImage;
+use protocol::{BrokerEpoch, BrokerId};
+
+/// Nodes with both roles that were allowed to shut down. They respond to Raft until their broker has stopped, but the
+/// next request must not count on their votes.
+#[derive(Clone, Debug, Default)]
+pub struct StoppingVoters(BTreeMap<BrokerId, (Option<BrokerEpoch>, u64)>);
+
+impl StoppingVoters {
+    /// After this long, a node that still responds has not acted on its permission to shut down.
+    const EXPIRY_MS: u64 = 300_000;
+
+    /// Notes that the node's current process is about to stop.
+    pub fn insert(&mut self, image: &ClusterImage, node: BrokerId, now_ms: u64) {
+        let epoch = image.brokers.get(&node).map(|broker| broker.epoch);
+        self.0.insert(node, (epoch, now_ms));
+    }
+
+    /// The `voters` that are down or stopping, if the others are not a majority; otherwise none.
+    pub fn missing_majority(
+        &self,
+        image: &ClusterImage,
+        voters: &BTreeSet<BrokerId>,
+        responding: &BTreeSet<BrokerId>,
+        now_ms: u64,
+    ) -> Vec<BrokerId> {
+        let is_missing = |id: &BrokerId| !responding.contains(id) || self.contains(image, *id, now_ms);
+        let missing: Vec<_> = voters.iter().copied().filter(is_missing).collect();
+        if voters.len() - missing.len() > voters.len() / 2 {
+            return Vec::new();
+        }
+        missing
+    }
+
+    fn contains(&self, image: &ClusterImage, node: BrokerId, now_ms: u64) -> bool {
+        let broker = image.brokers.get(&node);
+        // A new broker epoch means that the node has restarted.
+        let was_allowed = self.0.get(&node).is_some_and(|&(epoch, since)| {
+            broker.is_none_or(|broker| Some(broker.epoch) == epoch)
+                && now_ms.saturating_sub(since) < Self::EXPIRY_MS
+        });
+        was_allowed || broker.is_some_and(|broker| broker.in_controlled_shutdown)
+    }
+}

@@ -1,0 +1,330 @@
+//! Requests that would destroy internal topics, keep clients out or break the quorum, and recovery without any replica.
+
+use std::collections::BTreeSet;
+
+use controller::decisions::{self, KnownLevels, StoppingVoters, Survey};
+use metadata::{
+    ConfigResource, access,
+    configs::{ConnectionCounts, NodeDefaults, address_connection_rate},
+    records,
+};
+use protocol::{
+    CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE, TopicPartition,
+    features::{ACCESS_CONTROL, METADATA_VERSION, REASSIGNMENT, SUPPORTED, Supported, TRANSACTION_VERSION},
+    grpc::v1::{
+        AlterClientQuota, AlterClientQuotasRequest, AlterConfig, AlterConfigsRequest, AlterConfigsResource,
+        AlterQuotaValue, ConfigEntry, ConfigOp, ConfigResourceType, CreateTopicsRequest, DeleteTopicsRequest,
+        FeatureUpdate, FeatureUpgradeType, NewTopic, PartitionRecovery, RecoverPartitionsRequest, TopicRef,
+        UpdateFeaturesRequest,
+    },
+};
+use security::quota::{QuotaEntity, QuotaKey, QuotaName};
+
+use crate::cluster::{Cluster, b, code};
+
+type Resource<'a> = (ConfigResourceType, &'a str);
+
+const ALL_BROKERS: Resource<'_> = (ConfigResourceType::Broker, "");
+const BROKER_1: Resource<'_> = (ConfigResourceType::Broker, "1");
+
+fn alter(
+    cluster: &mut Cluster,
+    (kind, name): Resource<'_>,
+    op: ConfigOp,
+    key: &str,
+    value: &str,
+) -> ErrorCode {
+    let request = AlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: kind.into(),
+            resource_name: name.to_owned(),
+            configs: vec![AlterConfig {
+                key: key.to_owned(),
+                op: op.into(),
+                value: Some(value.to_owned()),
+            }],
+        }],
+        ..AlterConfigsRequest::default()
+    };
+    let outcome = decisions::alter_configs(cluster.view(), &request);
+    code(cluster.commit(outcome)[0].error.as_ref())
+}
+
+#[test]
+fn internal_topics_are_deleted_only_once_that_is_enabled() {
+    let mut cluster = Cluster::with_brokers(&[1], |_| "");
+    cluster.create(CONSUMER_OFFSETS, &[1], &[]);
+    cluster.create("t", &[1], &[]);
+    let by_id = TopicRef {
+        topic_id: cluster
+            .create(TRANSACTION_STATE, &[1], &[])
+            .topic_id
+            .to_vec()
+            .into(),
+        ..TopicRef::default()
+    };
+    let by_name = |name: &str| TopicRef {
+        name: name.to_owned(),
+        ..TopicRef::default()
+    };
+    let request = DeleteTopicsRequest {
+        topics: vec![by_name(CONSUMER_OFFSETS), by_id, by_name("t")],
+        ..DeleteTopicsRequest::default()
+    };
+    let delete = |cluster: &mut Cluster| -> Vec<_> {
+        let outcome = decisions::delete_topics(cluster.view(), &request);
+        cluster
+            .commit(outcome)
+            .iter()
+            .map(|topic| code(topic.error.as_ref()))
+            .collect()
+    };
+    let rejected = ErrorCode::PolicyViolation;
+    assert_eq!(delete(&mut cluster), [rejected, rejected, ErrorCode::None]);
+    assert_eq!(cluster.image.topics.len(), 2);
+    let key = "ottla.internal.topic.deletion.enable";
+    assert_eq!(
+        alter(&mut cluster, ALL_BROKERS, ConfigOp::Set, key, "true"),
+        ErrorCode::None
+    );
+    delete(&mut cluster);
+    assert!(cluster.image.topics.is_empty());
+}
+
+#[test]
+fn internal_topics_stay_compacted_and_writable() {
+    let mut cluster = Cluster::with_brokers(&[1], |_| "");
+    for name in [CONSUMER_OFFSETS, TRANSACTION_STATE] {
+        let with_retention = NewTopic {
+            name: name.to_owned(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: vec![ConfigEntry {
+                key: "cleanup.policy".to_owned(),
+                value: Some("delete".to_owned()),
+            }],
+            ..NewTopic::default()
+        };
+        let created = cluster.create_with(&CreateTopicsRequest {
+            topics: vec![with_retention],
+            ..CreateTopicsRequest::default()
+        });
+        assert_eq!(code(created[0].error.as_ref()), ErrorCode::InvalidConfig);
+        cluster.create(name, &[1], &[]);
+        let topic = (ConfigResourceType::Topic, name);
+        for (op, key, value) in [
+            (ConfigOp::Set, "cleanup.policy", "delete"),
+            (ConfigOp::Append, "cleanup.policy", "delete"),
+            (ConfigOp::Delete, "cleanup.policy", ""),
+            (ConfigOp::Set, "max.message.bytes", "0"),
+        ] {
+            assert_eq!(
+                alter(&mut cluster, topic, op, key, value),
+                ErrorCode::InvalidConfig,
+                "{op:?} {key}"
+            );
+        }
+        // What an earlier version stored blocks nothing, and can be corrected.
+        let resource = ConfigResource::Topic(name.parse().expect("valid"));
+        cluster.commit_records(vec![records::config_record(
+            &resource,
+            "cleanup.policy",
+            Some("delete"),
+        )]);
+        for (key, value) in [("flush.messages", "9"), ("cleanup.policy", "compact")] {
+            assert_eq!(
+                alter(&mut cluster, topic, ConfigOp::Set, key, value),
+                ErrorCode::None
+            );
+        }
+    }
+}
+
+#[test]
+fn limits_that_admit_nothing_are_rejected() {
+    let mut cluster = Cluster::with_brokers(&[1], |_| "");
+    for resource in [ALL_BROKERS, BROKER_1] {
+        for key in [
+            "max.connections",
+            "max.connections.per.ip",
+            "max.connection.creation.rate",
+            "message.max.bytes",
+        ] {
+            for zero in ["0", " 00", "-0"] {
+                let result = alter(&mut cluster, resource, ConfigOp::Set, key, zero);
+                assert_eq!(result, ErrorCode::InvalidConfig, "{key}={zero}");
+            }
+            assert_eq!(
+                alter(&mut cluster, resource, ConfigOp::Set, key, "100"),
+                ErrorCode::None
+            );
+        }
+        for key in [
+            "listener.name.plaintext.max.connections",
+            "socket.request.max.bytes",
+            "max.connections.per.ip.overrides",
+        ] {
+            assert_eq!(
+                alter(&mut cluster, resource, ConfigOp::Set, key, "0"),
+                ErrorCode::InvalidConfig,
+                "{key}"
+            );
+        }
+    }
+}
+
+fn every_address() -> QuotaEntity {
+    QuotaEntity {
+        ip: Some(QuotaName::Default),
+        ..QuotaEntity::default()
+    }
+}
+
+#[test]
+fn a_connection_rate_that_rounds_to_zero_is_rejected() {
+    let mut cluster = Cluster::new();
+    cluster.finalize(ACCESS_CONTROL);
+    for (rate, expected) in [(1e-9, ErrorCode::InvalidRequest), (1.0, ErrorCode::None)] {
+        let request = AlterClientQuotasRequest {
+            entries: vec![AlterClientQuota {
+                entity: Some(access::entity_to_wire(&every_address())),
+                values: vec![AlterQuotaValue {
+                    key: "connection_creation_rate".to_owned(),
+                    value: Some(rate),
+                }],
+            }],
+            ..AlterClientQuotasRequest::default()
+        };
+        let reply = decisions::alter_client_quotas(cluster.view(), &request).reply;
+        assert_eq!(code(reply.first()), expected);
+    }
+}
+
+#[test]
+fn stored_limits_that_keep_everybody_out_can_be_escaped() {
+    let mut cluster = Cluster::with_brokers(&[1], |_| "");
+    cluster.finalize(ACCESS_CONTROL);
+    let stored = |key, value| records::config_record(&ConfigResource::ClusterDefault, key, Some(value));
+    cluster.commit_records(vec![
+        stored("max.connections", "0"),
+        stored("max.connection.creation.rate", "0"),
+        stored("max.connections.per.ip", "1"),
+        access::quota_record(&every_address(), QuotaKey::ConnectionCreationRate, Some(1e-9)),
+    ]);
+    let limits = |dynamic: &str| {
+        let file = [
+            ("max.connections", "50"),
+            ("ottla.dynamic.connection.limits.enable", dynamic),
+        ];
+        let node = NodeDefaults::of_broker(
+            b(1),
+            file.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        );
+        let counts = ConnectionCounts::resolve(&cluster.image, &node);
+        let rate = address_connection_rate(&cluster.image, &node, "127.0.0.1");
+        (counts.total, counts.per_address, counts.creation_rate, rate)
+    };
+    let unlimited = i32::MAX as u32;
+    assert_eq!(limits("true"), (50, 1, unlimited, Some(1.0)));
+    assert_eq!(limits("false"), (50, unlimited as usize, unlimited, None));
+    assert_eq!(
+        alter(&mut cluster, ALL_BROKERS, ConfigOp::Delete, "max.connections", ""),
+        ErrorCode::None
+    );
+}
+
+#[test]
+fn a_stopping_voter_does_not_count_until_it_has_restarted() {
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
+    let all = BTreeSet::from([b(1), b(2), b(3)]);
+    let mut stopping = StoppingVoters::default();
+    stopping.insert(&cluster.image, b(1), 0);
+    assert_eq!(stopping.missing_majority(&cluster.image, &all, &all, 0), []);
+    let without_3 = BTreeSet::from([b(1), b(2)]);
+    assert_eq!(
+        stopping.missing_majority(&cluster.image, &all, &without_3, 0),
+        [b(1), b(3)]
+    );
+    assert_eq!(
+        stopping.missing_majority(&cluster.image, &without_3, &all, 0),
+        [b(1)],
+        "3 is removed"
+    );
+    stopping.insert(&cluster.image, b(2), 0);
+    assert_eq!(
+        stopping.missing_majority(&cluster.image, &all, &all, 0),
+        [b(1), b(2)]
+    );
+    assert_eq!(
+        stopping.missing_majority(&cluster.image, &all, &all, 3_600_000),
+        [],
+        "they never stopped"
+    );
+    cluster.restart(1);
+    assert_eq!(stopping.missing_majority(&cluster.image, &all, &all, 0), []);
+}
+
+fn recover(cluster: &mut Cluster, tp: TopicPartition, leader: i32) -> ErrorCode {
+    let request = RecoverPartitionsRequest {
+        partitions: vec![PartitionRecovery {
+            topic: "t".to_owned(),
+            partition: 0,
+            partition_epoch: cluster.partition(tp).partition_epoch.get(),
+            leader,
+        }],
+    };
+    let outcome = decisions::recover_partitions(cluster.view(), &request);
+    code(cluster.commit(outcome).first())
+}
+
+#[test]
+fn another_broker_leads_a_partition_whose_brokers_are_all_gone() {
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4], |_| "");
+    let tp = cluster.create_pinned("t", &[1, 2], &[]);
+    assert_eq!(recover(&mut cluster, tp, 3), ErrorCode::ElectionNotNeeded);
+    cluster.fence(2);
+    cluster.fence(1);
+    assert_eq!(recover(&mut cluster, tp, 3), ErrorCode::UnsupportedVersion);
+    cluster.finalize(REASSIGNMENT);
+    cluster.unfence(2);
+    assert_eq!(
+        recover(&mut cluster, tp, 3),
+        ErrorCode::EligibleLeadersNotAvailable,
+        "2 has records"
+    );
+    cluster.fence(2);
+    cluster.fence(4);
+    assert_eq!(
+        recover(&mut cluster, tp, 4),
+        ErrorCode::EligibleLeadersNotAvailable
+    );
+    assert_eq!(recover(&mut cluster, tp, 3), ErrorCode::None);
+    assert_eq!(cluster.state(tp), (Some(3), vec![3], vec![]));
+    assert_eq!(cluster.partition(tp).replicas, [b(3), b(2)]);
+}
+
+#[test]
+fn every_feature_of_a_rejected_upgrade_names_the_node_in_the_way() {
+    let cluster = Cluster::with_brokers(&[1], |_| "");
+    let known = KnownLevels {
+        incarnation: cluster.image.brokers[&b(1)].incarnation,
+        features: SUPPORTED.iter().map(Supported::to_wire).collect(),
+    };
+    let update = |name: &str| FeatureUpdate {
+        name: name.to_owned(),
+        level: 1,
+        upgrade_type: FeatureUpgradeType::Upgrade.into(),
+    };
+    let request = UpdateFeaturesRequest {
+        // The first is at that level already.
+        updates: vec![update(METADATA_VERSION), update(TRANSACTION_VERSION)],
+        ..UpdateFeaturesRequest::default()
+    };
+    let survey = Survey::from([(b(1), Some(known)), (b(103), None)]);
+    let reply = decisions::update_features(cluster.view(), &request, &survey).reply;
+    assert_eq!(reply.len(), 2);
+    for feature in reply {
+        let message = feature.error.expect("an error").message;
+        assert!(message.contains("node 103"), "{message}");
+    }
+}

@@ -1,0 +1,225 @@
+//! No change of ACLs or credentials locks out the last administrator.
+
+use controller::decisions;
+use metadata::access;
+use protocol::{
+    ErrorCode,
+    features::ACCESS_CONTROL,
+    grpc::v1::{
+        AccessPolicy, Acl, AclFilter, AlterScramCredentialsRequest, CreateAclsRequest, DeleteAclsRequest,
+        ScramCredential, ScramCredentialRecord,
+    },
+};
+use security::{
+    Principal,
+    acl::{AclBinding, CLUSTER, Operation, PatternType, Permission, ResourceType},
+};
+
+use crate::cluster::{Cluster, code};
+
+const OK: ErrorCode = ErrorCode::None;
+const REJECTED: ErrorCode = ErrorCode::PolicyViolation;
+const SHA_256: i32 = 1;
+const SHA_512: i32 = 2;
+
+/// A cluster whose listeners accept SCRAM-SHA-256 only.
+struct Secured {
+    cluster: Cluster,
+    policy: AccessPolicy,
+}
+
+impl Secured {
+    fn new(super_users: &[&str], users: &[&str]) -> Self {
+        let mut cluster = Cluster::new();
+        cluster.finalize(ACCESS_CONTROL);
+        let policy = AccessPolicy {
+            has_authorizer: true,
+            super_users: super_users.iter().map(|name| format!("User:{name}")).collect(),
+            scram_mechanisms: vec![SHA_256],
+            caller_address: "10.0.0.1".to_owned(),
+            ..AccessPolicy::default()
+        };
+        let mut secured = Self { cluster, policy };
+        secured.alter(users.iter().map(|user| set(user, SHA_256)).collect());
+        secured
+    }
+
+    fn alter(&mut self, changes: Vec<ScramCredentialRecord>) -> Vec<ErrorCode> {
+        let request = AlterScramCredentialsRequest {
+            changes,
+            timeout_ms: 0,
+            policy: Some(self.policy.clone()),
+        };
+        let outcome = decisions::alter_scram_credentials(self.cluster.view(), &request);
+        let users = self.cluster.commit(outcome);
+        users.iter().map(|user| code(user.error.as_ref())).collect()
+    }
+
+    fn create(&mut self, acls: Vec<Acl>) -> Vec<ErrorCode> {
+        let request = CreateAclsRequest {
+            acls,
+            timeout_ms: 0,
+            policy: Some(self.policy.clone()),
+        };
+        let outcome = decisions::create_acls(self.cluster.view(), &request);
+        self.cluster
+            .commit(outcome)
+            .iter()
+            .map(|error| code(Some(error)))
+            .collect()
+    }
+
+    /// Deletes the ACLs of each user; `None` matches everybody's.
+    fn delete(&mut self, users: &[Option<&str>]) -> Vec<ErrorCode> {
+        let filter = |user: &Option<&str>| AclFilter {
+            pattern_type: 1,
+            principal: user.map(|user| format!("User:{user}")),
+            ..AclFilter::default()
+        };
+        let request = DeleteAclsRequest {
+            filters: users.iter().map(filter).collect(),
+            timeout_ms: 0,
+            policy: Some(self.policy.clone()),
+        };
+        let outcome = decisions::delete_acls(self.cluster.view(), &request);
+        let results = self.cluster.commit(outcome);
+        results.iter().map(|result| code(result.error.as_ref())).collect()
+    }
+}
+
+fn set(user: &str, mechanism: i32) -> ScramCredentialRecord {
+    let key = vec![7; if mechanism == SHA_512 { 64 } else { 32 }];
+    ScramCredentialRecord {
+        user: user.to_owned(),
+        mechanism,
+        credential: Some(ScramCredential {
+            salt: vec![1].into(),
+            stored_key: key.clone().into(),
+            server_key: key.into(),
+            iterations: 4096,
+        }),
+    }
+}
+
+fn remove(user: &str) -> ScramCredentialRecord {
+    ScramCredentialRecord {
+        credential: None,
+        ..set(user, SHA_256)
+    }
+}
+
+fn on_cluster(permission: Permission, user: &str, operation: Operation, host: &str) -> Acl {
+    access::acl_to_wire(&AclBinding {
+        resource_type: ResourceType::Cluster,
+        pattern_type: PatternType::Literal,
+        resource_name: CLUSTER.to_owned(),
+        principal: Principal::user(user),
+        host: host.to_owned(),
+        operation,
+        permission,
+    })
+}
+
+fn administrator(user: &str) -> Acl {
+    on_cluster(Permission::Allow, user, Operation::Alter, "*")
+}
+
+fn on_topic(user: &str) -> Acl {
+    Acl {
+        resource_type: ResourceType::Topic.code().into(),
+        ..administrator(user)
+    }
+}
+
+#[test]
+fn the_last_super_user_keeps_a_credential_that_the_listeners_accept() {
+    let mut secured = Secured::new(&["a", "b", "never-created"], &["a", "b", "c", "d"]);
+    assert_eq!(secured.create(vec![administrator("d")]), [OK]);
+    let batch = vec![remove("a"), remove("b"), remove("c")];
+    assert_eq!(secured.alter(batch), [REJECTED, REJECTED, OK]);
+    assert_eq!(secured.alter(vec![remove("a")]), [OK]);
+    assert_eq!(secured.alter(vec![remove("b")]), [REJECTED]);
+    assert_eq!(secured.alter(vec![remove("b"), set("b", SHA_512)]), [REJECTED]);
+    assert_eq!(secured.alter(vec![set("b", SHA_256)]), [OK], "a new password");
+    assert_eq!(
+        secured.alter(vec![remove("b"), set("a", SHA_256)]),
+        [OK, OK],
+        "a handover"
+    );
+}
+
+#[test]
+fn the_last_user_with_alter_on_the_cluster_keeps_its_credential() {
+    let mut secured = Secured::new(&[], &["a", "b"]);
+    secured.create(vec![administrator("a"), administrator("without-password")]);
+    assert_eq!(secured.alter(vec![remove("a"), remove("b")]), [REJECTED, OK]);
+    secured.policy.accepts_tokens = true;
+    assert_eq!(
+        secured.alter(vec![remove("a")]),
+        [REJECTED],
+        "nobody is known to have a token"
+    );
+    secured.policy.other_principals = vec!["User:without-password".to_owned()];
+    assert_eq!(secured.alter(vec![remove("a")]), [OK]);
+}
+
+#[test]
+fn without_an_authorizer_somebody_must_be_able_to_log_in() {
+    let mut secured = Secured::new(&[], &["a", "b"]);
+    secured.policy.has_authorizer = false;
+    assert_eq!(secured.alter(vec![remove("a")]), [OK]);
+    assert_eq!(secured.alter(vec![remove("b")]), [REJECTED]);
+    secured.policy.other_principals = vec![Principal::ANONYMOUS.to_owned()];
+    assert_eq!(secured.alter(vec![remove("b")]), [OK]);
+}
+
+#[test]
+fn the_last_acl_that_allows_administration_stays() {
+    let mut secured = Secured::new(&["never-created"], &["a", "b"]);
+    secured.create(vec![administrator("a"), administrator("b"), on_topic("c")]);
+    assert_eq!(secured.delete(&[None]), [REJECTED]);
+    assert_eq!(secured.cluster.image.acls.len(), 3);
+    assert_eq!(
+        secured.delete(&[Some("a"), Some("b"), Some("c")]),
+        [REJECTED, REJECTED, OK]
+    );
+    assert_eq!(secured.delete(&[Some("a")]), [OK]);
+    assert_eq!(secured.delete(&[Some("b")]), [REJECTED]);
+    secured.alter(vec![set("never-created", SHA_256)]);
+    assert_eq!(secured.delete(&[Some("b")]), [OK], "a super user can log in now");
+}
+
+#[test]
+fn a_denial_must_not_cover_every_administrator() {
+    let mut secured = Secured::new(&[], &["a", "b"]);
+    secured.create(vec![administrator("a"), administrator("b")]);
+    let deny = |user, host| on_cluster(Permission::Deny, user, Operation::All, host);
+    for host in ["*", "0.0.0.0/0", "10.0.0.1"] {
+        assert_eq!(
+            secured.create(vec![deny("*", host), on_topic("c")]),
+            [REJECTED, OK],
+            "{host}"
+        );
+    }
+    assert_eq!(
+        secured.create(vec![deny("a", "*"), deny("b", "*")]),
+        [REJECTED; 2]
+    );
+    assert_eq!(
+        secured.create(vec![deny("a", "*"), deny("*", "192.0.2.0/24")]),
+        [OK; 2]
+    );
+    assert_eq!(secured.create(vec![deny("b", "*")]), [REJECTED]);
+}
+
+#[test]
+fn the_first_acl_on_an_open_cluster_must_leave_an_administrator() {
+    let mut secured = Secured::new(&[], &["a", "b"]);
+    secured.policy.allow_everyone_if_no_acl = true;
+    let describe = || on_cluster(Permission::Allow, "b", Operation::Describe, "*");
+    assert_eq!(secured.create(vec![describe(), on_topic("b")]), [REJECTED, OK]);
+    assert_eq!(secured.create(vec![administrator("typo")]), [REJECTED]);
+    assert_eq!(secured.create(vec![describe(), administrator("a")]), [OK; 2]);
+    assert_eq!(secured.delete(&[Some("a")]), [REJECTED]);
+    assert_eq!(secured.delete(&[None]), [OK], "the cluster is open again");
+}
