@@ -55,6 +55,7 @@ x-broker-settings: &broker-settings
   OTTLA_PROCESS_ROLES: broker
   OTTLA_LISTENERS: PLAINTEXT://:9092,HOST://:29092,INTERNAL://:19092
   OTTLA_INTER_BROKER_LISTENER_NAME: INTERNAL
+  OTTLA_DEFAULT_REPLICATION_FACTOR: "3"
 
 services:
   # Formats the controllers of a new cluster, and never those of one that has run: where a controller's

@@ -126,6 +126,7 @@ write_config() {
     echo "process.roles=$role"
     echo "node.id=$node_id"
     echo "controller.quorum.voters=$voters"
+    [ "$brokers" -lt 3 ] || echo "default.replication.factor=3"
     if [ "$role" = controller ]; then
       echo "log.dirs=$data/$name"
       echo "controller.listener.names=CONTROLLER"
