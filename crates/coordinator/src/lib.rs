@@ -1,11 +1,12 @@
-//! The coordinators: what a broker keeps for the partitions of internal topics that it leads.
+//! The group and transaction coordinators, which run on the leaders of the internal topics' partitions.
 //!
-//! **Owns** the rules of groups and of their committed offsets ([`group`], pure), and the [`runtime`] on which they and
-//! every other coordinator run: loading a shard from its partition's log, rounds, timers, the order of records,
-//! answers and commits.
+//! **Owns** the rules for groups and committed offsets ([`group`], a pure state machine), and the [`runtime`] that runs
+//! every coordinator. The runtime loads a shard from its partition's log, processes requests in rounds, fires timers,
+//! and orders records, responses and commits.
 //!
-//! **Never** decides anything in the runtime, never reads a clock, draws a random number or touches a file or a socket
-//! in a pure core, and knows no client's connection: a broker's handlers bring requests and take answers.
+//! **Never** makes protocol decisions in the runtime. The pure state machines never read a clock, generate random
+//! numbers or do I/O. The crate knows nothing about client connections: the broker's handlers submit requests and
+//! receive responses.
 //!
 //! ```text
 //! handler ──▶ Shards ──▶ queue ──▶ task ──▶ Shard (pure: GroupShard, …)

@@ -1,13 +1,13 @@
-//! Names of the metrics that this crate reports. Nouns are those of Kafka's own metrics.
+//! The names of this crate's metrics. They use the same terms as Kafka's metrics.
 
 use metrics::{Unit, describe_counter, describe_histogram};
 
 /// How long a group coordinator took to read its partition of `__consumer_offsets`.
 pub const GROUP_LOAD_SECONDS: &str = "ottla_group_load_seconds";
-/// How often groups have begun to share their partitions anew, by `protocol`: generations of classic groups,
-/// target assignments of those of KIP-848 (`consumer`).
+/// The number of rebalances, by `protocol`: new generations of classic groups, and new target assignments of KIP-848
+/// groups (`consumer`).
 pub const GROUP_REBALANCES: &str = "ottla_group_rebalances_total";
-/// Offsets that were committed by groups, each partition of a request counted.
+/// The number of committed offsets. Each partition of a request counts once.
 pub const GROUP_COMMITS: &str = "ottla_group_offset_commits_total";
 /// Records that group coordinators have written to `__consumer_offsets`.
 pub const GROUP_RECORDS: &str = "ottla_group_records_total";
@@ -18,7 +18,7 @@ pub const TRANSACTION_RECORDS: &str = "ottla_transaction_records_total";
 /// Transactions that were decided, by `result`: `commit` or `abort`.
 pub const TRANSACTIONS_ENDED: &str = "ottla_transactions_ended_total";
 
-/// Tells the recorder what each of them means.
+/// Registers the metrics' descriptions with the recorder.
 pub fn describe() {
     describe_histogram!(
         GROUP_LOAD_SECONDS,

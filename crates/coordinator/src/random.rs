@@ -1,11 +1,11 @@
-//! Numbers that a seed determines.
+//! A seeded random number generator for tests.
 
 /// `SplitMix64`.
 #[derive(Debug)]
 pub(crate) struct Random(pub(super) u64);
 
 impl Random {
-    /// Below `end`.
+    /// Returns a number below `end`.
     pub(crate) fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -14,7 +14,7 @@ impl Random {
         ((mixed ^ (mixed >> 31)) % end as u64) as usize
     }
 
-    /// Once in so many times.
+    /// Returns true with a probability of one in `times`.
     pub(crate) fn once_in(&mut self, times: usize) -> bool {
         self.below(times) == 0
     }

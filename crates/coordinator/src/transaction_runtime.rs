@@ -1,4 +1,4 @@
-//! Transactions on the runtime: which part of the cluster and of the settings their shards are told.
+//! Connects the transaction state machine to the runtime: supplies its configuration and reports metrics.
 
 use metadata::ClusterImage;
 use metadata::delta::ImageDelta;
@@ -14,12 +14,12 @@ use crate::transaction::{
     FeatureLevel, MarkerOrder, Outcome, Reply, TransactionConfig, TransactionRequest, TransactionShard,
 };
 
-/// Follows what transactions know of the cluster: the finalized level of [`TRANSACTION_VERSION`].
+/// Keeps the transaction configuration up to date with the finalized level of [`TRANSACTION_VERSION`].
 #[derive(Debug)]
 pub struct TransactionSurroundings(watch::Sender<TransactionConfig>);
 
 impl TransactionSurroundings {
-    /// Begins with the node's own settings.
+    /// Starts with the node's own configuration.
     pub fn new(config: TransactionConfig) -> Self {
         Self(watch::Sender::new(config))
     }
@@ -87,8 +87,8 @@ impl Shard for TransactionShard {
         Self::tick(self, now)
     }
 
-    /// Whoever writes a marker finds out that its partition is gone, by the metadata of that moment. A topic may be
-    /// there again under its name by now, with records of the same transaction.
+    /// Does nothing. The marker writer detects deleted partitions from the metadata when it writes. By then the topic
+    /// may have been recreated and may contain records of the same transaction.
     fn topics_deleted(&mut self, _: Now, _: &[String]) -> Outcome {
         Outcome::default()
     }

@@ -1,28 +1,28 @@
-//! Reads and writes the primitive types of Kafka's schemas, within the bytes that are there.
+//! Bounds-checked reading and writing of the primitive types in Kafka's schemas.
 
 use uuid::Uuid;
 
-/// The longest string that every form of a record can hold, in bytes.
+/// The maximum string length that every record encoding supports, in bytes.
 pub(crate) const LONGEST_STRING: usize = i16::MAX as usize;
 
-/// Whether a string can be written in any form.
+/// Whether a string fits in every record encoding.
 pub(crate) fn fits(text: &str) -> bool {
     text.len() <= LONGEST_STRING
 }
 
-/// Bytes that are not what a schema says.
+/// Why bytes do not match a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// They end before they should.
+    /// The input ends too early.
     #[error("the record ends in the middle of a field")]
     Truncated,
-    /// A length is negative or larger than anything that is ever written.
+    /// A length is negative or too large.
     #[error("a length in the record is impossible")]
     Length,
-    /// Something is null that never is.
+    /// A non-nullable field is null.
     #[error("a field that cannot be null is")]
     Null,
-    /// A string is no UTF-8.
+    /// A string is not valid UTF-8.
     #[error("a string in the record is not UTF-8")]
     Utf8,
     /// There are bytes after the last field.
@@ -30,7 +30,7 @@ pub enum WireError {
     LeftOver,
 }
 
-/// Walks foreign bytes; every length is checked against what is left before it is believed.
+/// A reader for untrusted bytes. Every length is checked against the remaining input.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
         self.array().map(Uuid::from_bytes)
     }
 
-    /// An unsigned number of at most 32 bits, seven to a byte.
+    /// Reads an unsigned varint of at most 32 bits.
     fn varint(&mut self) -> Result<u32, WireError> {
         let mut value = 0u64;
         for shift in [0, 7, 14, 21, 28] {
@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
         Err(WireError::Length)
     }
 
-    /// The length of what follows in the compact form: one more than it is, 0 for null.
+    /// Reads a compact length, which is stored as the length plus one, or 0 for null.
     fn compact_length(&mut self) -> Result<Option<usize>, WireError> {
         Ok((self.varint()? as usize).checked_sub(1))
     }
@@ -116,7 +116,7 @@ impl<'a> Reader<'a> {
             return Ok(None);
         };
         let text = std::str::from_utf8(self.take(length)?).map_err(|_| WireError::Utf8)?;
-        // The compact form holds longer ones, which could not be written again.
+        // The compact encoding allows longer strings, but they could not be written back.
         if fits(text) {
             Ok(Some(text))
         } else {
@@ -138,8 +138,8 @@ impl<'a> Reader<'a> {
         self.nullable_bytes()?.ok_or(WireError::Null)
     }
 
-    /// How many elements follow, of a list that may be null. They are not counted against the bytes: nothing may be
-    /// reserved for them beforehand.
+    /// Reads the element count of a nullable array. The count is not checked against the remaining input, so callers
+    /// must not preallocate from it.
     pub(crate) fn nullable_count(&mut self) -> Result<Option<usize>, WireError> {
         if self.flexible {
             self.compact_length()
@@ -149,17 +149,17 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// As [`Reader::nullable_count`], of a list that is there.
+    /// Like [`Reader::nullable_count`], for a non-nullable array.
     pub(crate) fn count(&mut self) -> Result<usize, WireError> {
         self.nullable_count()?.ok_or(WireError::Null)
     }
 
-    /// Steps over tagged fields, none of which means anything to this version (KIP-482).
+    /// Skips all tagged fields (KIP-482).
     pub(crate) fn tagged_fields(&mut self) -> Result<(), WireError> {
         self.known_tagged_fields(|_, _| Ok(()))
     }
 
-    /// Walks tagged fields; those that mean nothing to `field` are to be passed over.
+    /// Calls `field` for each tagged field. It must ignore unknown tags.
     pub(crate) fn known_tagged_fields<E: From<WireError>>(
         &mut self,
         mut field: impl FnMut(u32, Self) -> Result<(), E>,
@@ -178,7 +178,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Ends the walk; nothing may be left over.
+    /// Finishes reading. Fails if any bytes remain.
     pub(crate) fn end(self) -> Result<(), WireError> {
         if self.rest.is_empty() {
             Ok(())
@@ -188,11 +188,11 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Writes the primitive types. What is too long for a record is refused where it comes in.
+/// A writer for the primitive types. Callers must reject oversized values when they receive them.
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
     written: Vec<u8>,
-    /// As [`Reader::flexible`].
+    /// See [`Reader::flexible`].
     pub(crate) flexible: bool,
 }
 
@@ -225,7 +225,7 @@ impl Writer {
         self.written.push(value as u8);
     }
 
-    /// A length in the compact form: one more than it is.
+    /// Writes a compact length, which is stored as the length plus one.
     fn compact_length(&mut self, length: usize) {
         self.varint(u32::try_from(length + 1).expect("a frame is smaller"));
     }
@@ -252,7 +252,7 @@ impl Writer {
         self.written.extend(bytes);
     }
 
-    /// In place of bytes, or of a list.
+    /// Writes null bytes or a null array.
     pub(crate) fn null_bytes(&mut self) {
         if self.flexible {
             self.varint(0);
@@ -261,7 +261,7 @@ impl Writer {
         }
     }
 
-    /// How many elements, or bytes, follow.
+    /// Writes the number of elements or bytes that follow.
     pub(crate) fn count(&mut self, count: usize) {
         if self.flexible {
             self.compact_length(count);
@@ -281,12 +281,12 @@ impl Writer {
         self.next_tagged_field(tag, content);
     }
 
-    /// Ends a structure with so many tagged fields, which follow in the order of their tags.
+    /// Writes the number of tagged fields. The fields must follow in tag order.
     pub(crate) fn tagged_fields(&mut self, count: u32) {
         self.varint(count);
     }
 
-    /// One of the fields that [`Writer::tagged_fields`] has announced.
+    /// Writes one of the fields that [`Writer::tagged_fields`] announced.
     pub(crate) fn next_tagged_field(&mut self, tag: u32, content: impl FnOnce(&mut Self)) {
         let mut field = Self {
             written: Vec::new(),

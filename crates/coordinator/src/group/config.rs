@@ -1,46 +1,45 @@
-//! What an operator can set about groups.
+//! The group coordinator's configuration.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{assignor::AssignorKind, ids::GroupId};
 
-/// Settings of the group coordinator; the names are Kafka's, with dots for underscores.
+/// The group coordinator's configuration. Field names are Kafka's keys, with underscores for dots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupConfig {
-    /// `group.min.session.timeout.ms`: a shorter session timeout is refused.
+    /// `group.min.session.timeout.ms`: shorter session timeouts are rejected.
     pub group_min_session_timeout_ms: i32,
-    /// `group.max.session.timeout.ms`: a longer session timeout is refused.
+    /// `group.max.session.timeout.ms`: longer session timeouts are rejected.
     pub group_max_session_timeout_ms: i32,
-    /// `group.initial.rebalance.delay.ms`: how long the first rebalance of an empty group waits for
-    /// more members, again and again while members come, up to their rebalance timeout.
+    /// `group.initial.rebalance.delay.ms`: how long the first rebalance of an empty group waits for more members. The
+    /// wait repeats while members keep joining, up to their rebalance timeout.
     pub group_initial_rebalance_delay_ms: i32,
-    /// `group.max.size`: members beyond it are refused.
+    /// `group.max.size`: the maximum number of members in a classic group.
     pub group_max_size: usize,
-    /// `group.consumer.session.timeout.ms`: how long a member of the KIP-848 protocol may be silent.
+    /// `group.consumer.session.timeout.ms`: the session timeout of KIP-848 members.
     pub consumer_session_timeout_ms: i32,
-    /// `group.consumer.heartbeat.interval.ms`: how often such members are told to heartbeat.
+    /// `group.consumer.heartbeat.interval.ms`: the heartbeat interval of KIP-848 members.
     pub consumer_heartbeat_interval_ms: i32,
-    /// `group.consumer.max.size`: members beyond it are refused.
+    /// `group.consumer.max.size`: the maximum number of members in a KIP-848 group.
     pub consumer_group_max_size: usize,
-    /// `group.consumer.assignors`: those that members may ask for; the first is that of groups whose
-    /// members ask for none.
+    /// `group.consumer.assignors`: the assignors that members may request. The first is the default.
     pub consumer_assignors: Vec<AssignorKind>,
     /// `group.consumer.migration.policy`.
     pub consumer_migration_policy: MigrationPolicy,
-    /// What groups have of their own in place of the above.
+    /// Per-group overrides of the settings above.
     pub consumer_overrides: Arc<BTreeMap<GroupId, ConsumerOverrides>>,
-    /// `offset.metadata.max.bytes`: the longest metadata of a committed offset, in characters as
-    /// Kafka counts them (UTF-16 units).
+    /// `offset.metadata.max.bytes`: the maximum length of a committed offset's metadata. Like Kafka, it counts UTF-16
+    /// code units.
     pub offset_metadata_max_bytes: usize,
-    /// `offsets.retention.minutes`, in milliseconds: how long offsets outlive their use.
+    /// `offsets.retention.minutes`, in milliseconds: how long unused offsets are retained.
     pub offsets_retention_ms: i64,
-    /// `offsets.retention.check.interval.ms`: how often expired offsets and groups are looked for.
+    /// `offsets.retention.check.interval.ms`: the interval between checks for expired offsets and groups.
     pub offsets_retention_check_interval_ms: u64,
-    /// How long a new member may wait for its first rebalance before it must join again: nothing
-    /// tells whether the client behind a parked request is still there. Kafka's constant.
+    /// How long a new member may wait for its first rebalance before it must rejoin. The coordinator cannot tell
+    /// whether the client of a parked request is still alive. This is a constant in Kafka.
     pub new_member_join_timeout_ms: u64,
-    /// The largest record, and the largest set of records of one commit, in bytes: at most what one
-    /// batch of `__consumer_offsets` may hold, less the batch's header.
+    /// The maximum size of one record, and of all records of one commit, in bytes. It must not exceed the maximum batch
+    /// size of `__consumer_offsets` minus the batch header.
     pub max_records_bytes: usize,
 }
 
@@ -68,14 +67,14 @@ impl Default for GroupConfig {
 }
 
 impl GroupConfig {
-    /// How long a member of this group may be silent, in milliseconds.
+    /// Returns this group's session timeout, in milliseconds.
     pub(super) fn consumer_session_timeout_of(&self, group: &GroupId) -> i32 {
         let own = self.consumer_overrides.get(group);
         own.and_then(|own| own.session_timeout_ms)
             .unwrap_or(self.consumer_session_timeout_ms)
     }
 
-    /// How often the members of this group are told to heartbeat, in milliseconds.
+    /// Returns this group's heartbeat interval, in milliseconds.
     pub(super) fn consumer_heartbeat_interval_of(&self, group: &GroupId) -> i32 {
         let own = self.consumer_overrides.get(group);
         own.and_then(|own| own.heartbeat_interval_ms)
@@ -83,8 +82,8 @@ impl GroupConfig {
     }
 }
 
-/// Settings of one group of the KIP-848 protocol (the `GROUP` resource of the configuration APIs); what is
-/// not set is as for all groups.
+/// The configuration of one KIP-848 group (the `GROUP` resource of the configuration APIs). Unset values fall back to
+/// the broker's configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerOverrides {
     /// `consumer.session.timeout.ms`.
@@ -93,22 +92,22 @@ pub struct ConsumerOverrides {
     pub heartbeat_interval_ms: Option<i32>,
 }
 
-/// Whether groups change their protocol while they run (`group.consumer.migration.policy`).
+/// The directions in which a live group may change its protocol (`group.consumer.migration.policy`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MigrationPolicy {
-    /// Never.
+    /// Neither direction.
     Disabled,
-    /// From the classic protocol to that of KIP-848.
+    /// From the classic protocol to the KIP-848 protocol.
     Upgrade,
-    /// From the protocol of KIP-848 to the classic one.
+    /// From the KIP-848 protocol to the classic protocol.
     Downgrade,
-    /// Both ways.
+    /// Both directions.
     #[default]
     Bidirectional,
 }
 
 impl MigrationPolicy {
-    /// All of them.
+    /// All policies.
     pub const ALL: [Self; 4] = [
         Self::Disabled,
         Self::Upgrade,
@@ -116,14 +115,14 @@ impl MigrationPolicy {
         Self::Bidirectional,
     ];
 
-    /// The policy of this name, in any case.
+    /// Returns the policy with this name, ignoring case.
     pub fn by_name(name: &str) -> Option<Self> {
         Self::ALL
             .into_iter()
             .find(|policy| policy.name().eq_ignore_ascii_case(name))
     }
 
-    /// Its name in the settings.
+    /// Returns the policy's name in the configuration.
     pub fn name(self) -> &'static str {
         match self {
             Self::Disabled => "disabled",
@@ -133,12 +132,12 @@ impl MigrationPolicy {
         }
     }
 
-    /// Whether a classic group may become one of the KIP-848 protocol.
+    /// Whether a classic group may be upgraded to the KIP-848 protocol.
     pub fn allows_upgrade(self) -> bool {
         matches!(self, Self::Upgrade | Self::Bidirectional)
     }
 
-    /// Whether a group of the KIP-848 protocol may become a classic one.
+    /// Whether a KIP-848 group may be downgraded to the classic protocol.
     pub fn allows_downgrade(self) -> bool {
         matches!(self, Self::Downgrade | Self::Bidirectional)
     }

@@ -1,4 +1,4 @@
-//! Requests of the KIP-848 protocol: from the request to the group that it is about, and back.
+//! Dispatches KIP-848 requests to their groups and builds the responses.
 
 use kafka_protocol::{
     messages::{self, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse},
@@ -89,8 +89,7 @@ impl Handling<'_> {
     }
 }
 
-/// A member that joins, or joins anew. A classic group becomes a consumer group for it, but not for one that
-/// is refused.
+/// Handles a member that joins or rejoins. A classic group is upgraded first, unless the member is rejected.
 fn join(
     entry: &mut GroupEntry,
     id: &GroupId,
@@ -107,7 +106,7 @@ fn join(
     entry.upgrade(id, fx)?.heartbeat(beat, fresh, fx)
 }
 
-/// A member that leaves, for good or for a while.
+/// Handles a member that leaves permanently or temporarily.
 fn leave(
     entry: &mut GroupEntry,
     id: &GroupId,

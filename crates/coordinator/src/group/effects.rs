@@ -1,4 +1,4 @@
-//! What the handling of one event may use and what it leaves behind.
+//! The context in which a group handles one event, and through which it emits records, responses and timers.
 
 use std::sync::Arc;
 
@@ -12,21 +12,21 @@ use super::{
 };
 use crate::runtime::{Barrier, CoordinatorRecord, Now, ReplyToken};
 
-/// The topics as the shard knows them.
+/// The shard's current view of the topics.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Topics {
     pub(super) view: Arc<TopicsView>,
-    /// Counts the views that this shard was given.
+    /// The number of views that this shard has received.
     pub(super) version: u64,
 }
 
-/// The time, the settings, the topics and the timers, and the outcome as it grows.
+/// The time, configuration, topics and timers for one event, and the outcome being built.
 #[derive(Debug)]
 pub(super) struct Effects<'a> {
     pub(super) now: Now,
     pub(super) config: &'a GroupConfig,
     pub(super) topics: &'a Topics,
-    /// Those that the client may see whose request is handled.
+    /// The topics that the requesting client is authorized to see.
     pub(super) visible: VisibleTopics,
     timers: &'a mut Timers,
     outcome: &'a mut Outcome,
@@ -50,28 +50,28 @@ impl<'a> Effects<'a> {
         }
     }
 
-    /// The same, on behalf of a client.
+    /// Restricts the visible topics to those that the caller may see.
     pub(super) fn on_behalf_of(mut self, caller: &Caller) -> Self {
         self.visible = caller.topics.clone();
         self
     }
 
-    /// Has a change appended that was applied already.
+    /// Queues the record of a change for appending. The caller applies the change.
     pub(super) fn record(&mut self, change: &Change) {
         self.outcome.records.push(change.encode());
     }
 
-    /// Has records appended whose changes were applied already.
+    /// Queues records for appending. The caller applies their changes.
     pub(super) fn records(&mut self, records: impl IntoIterator<Item = CoordinatorRecord>) {
         self.outcome.records.extend(records);
     }
 
-    /// Answers with what a failover cannot take back.
+    /// Responds immediately. The response must not depend on anything that a failover could undo.
     pub(super) fn answer_now(&mut self, token: ReplyToken, reply: GroupReply) {
         self.answer(token, reply, Barrier::Now);
     }
 
-    /// Answers with what may rest on records that are not committed yet.
+    /// Responds once all records so far are committed, because the response may depend on them.
     pub(super) fn answer_committed(&mut self, token: ReplyToken, reply: GroupReply) {
         self.answer(token, reply, Barrier::Committed);
     }
@@ -80,24 +80,24 @@ impl<'a> Effects<'a> {
         self.outcome.replies.push(Answer { token, reply, after });
     }
 
-    /// Gives a member (anew) that many milliseconds to be heard of.
+    /// Starts or restarts a member's session timer.
     pub(super) fn start_session(&mut self, group: &GroupId, member: &MemberId, timeout_ms: u64) {
         let key = TimerKey::Session(group.clone(), member.clone());
         self.schedule(key, timeout_ms);
     }
 
-    /// Expects nothing of a member any more.
+    /// Cancels a member's session timer.
     pub(super) fn end_session(&mut self, group: &GroupId, member: &MemberId) {
         self.cancel(&TimerKey::Session(group.clone(), member.clone()));
     }
 
-    /// Sets a timer to so many milliseconds from now.
+    /// Sets a timer to fire in `after_ms` milliseconds.
     pub(super) fn schedule(&mut self, key: TimerKey, after_ms: u64) {
         self.timers
             .schedule(key, self.now.instant_ms.saturating_add(after_ms));
     }
 
-    /// Sets a timer to so many milliseconds from now, if it is not running already.
+    /// Sets a timer to fire in `after_ms` milliseconds, unless it is already running.
     pub(super) fn schedule_unless_set(&mut self, key: TimerKey, after_ms: u64) {
         if !self.timers.is_set(&key) {
             self.schedule(key, after_ms);
@@ -109,7 +109,7 @@ impl<'a> Effects<'a> {
         self.timers.is_set(key)
     }
 
-    /// Takes a timer back.
+    /// Cancels a timer.
     pub(super) fn cancel(&mut self, key: &TimerKey) {
         self.timers.cancel(key);
     }

@@ -1,9 +1,9 @@
-//! What consumers of the classic protocol tell each other through JoinGroup and SyncGroup: subscriptions and
-//! assignments, in the embedded consumer protocol.
+//! The embedded consumer protocol: the subscriptions and assignments that classic consumers exchange through JoinGroup
+//! and SyncGroup.
 //!
-//! A subscription begins with a version and the list of topics in every version that there is or will be.
-//! Version 1 adds the partitions that the member owns, 2 the generation in which it does, 3 its rack; a
-//! later version is read as the last one that is known, as Kafka does.
+//! In every current and future version, a subscription starts with the version and the list of topics. Version 1 adds
+//! the owned partitions, version 2 the generation in which they are owned, and version 3 the rack. As in Kafka, a newer
+//! version is parsed as the latest known one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,22 +16,22 @@ use protocol::{PartitionIndex, TopicId};
 use super::{assignor::Assignment, topics::TopicsView};
 use crate::wire::{Reader, Writer};
 
-/// The protocol type of groups that consume; of others the coordinator understands nothing.
+/// The protocol type of consumers. The metadata of other protocol types is opaque to the coordinator.
 pub(super) const CONSUMER: &str = "consumer";
 
-/// The last version that is known.
+/// The latest known version.
 const LATEST: i16 = 3;
 
-/// The largest subscription or assignment that is taken apart, in bytes: more than a record holds.
+/// The maximum size of a subscription or assignment that is parsed, in bytes. It exceeds the maximum record size.
 const LARGEST: usize = 1 << 20;
 
-/// Partitions by the names of their topics.
+/// Partitions by topic name.
 pub(super) type NamedPartitions = BTreeMap<Arc<str>, BTreeSet<PartitionIndex>>;
 
-/// What a consumer of the classic protocol wants, and has.
+/// A classic consumer's subscription, including the partitions that it owns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Subscription {
-    /// The version in which it said so; its assignment is to have the same.
+    /// The subscription's version. The member's assignment must use the same version.
     pub(super) version: i16,
     pub(super) topics: BTreeSet<Arc<str>>,
     pub(super) owned: NamedPartitions,
@@ -39,7 +39,7 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
-    /// Reads one; `None` when that cannot be done.
+    /// Parses a subscription. Returns `None` if it is malformed or too large.
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
         let mut reader = open(bytes)?;
         let version = read_version(&mut reader)?;
@@ -61,7 +61,7 @@ impl Subscription {
         Some(read)
     }
 
-    /// One of version 0, which says nothing but topics.
+    /// Encodes a version 0 subscription, which contains only topics.
     pub(super) fn write(topics: &BTreeSet<Arc<str>>) -> Bytes {
         let mut writer = Writer::default();
         writer.i16(0);
@@ -78,14 +78,14 @@ fn open(bytes: &[u8]) -> Option<Reader<'_>> {
     (bytes.len() <= LARGEST).then(|| Reader::new(bytes))
 }
 
-/// Versions count from 0 on; what is newer is read as far as it is known.
+/// Reads a version. A negative version is invalid, and a newer one is treated as the latest known version.
 fn read_version(reader: &mut Reader<'_>) -> Option<i16> {
     let version = reader.i16().ok()?;
     (version >= 0).then_some(version.min(LATEST))
 }
 
 fn add_read_topics(reader: &mut Reader<'_>, topics: &mut BTreeSet<Arc<str>>) -> Option<()> {
-    // Each takes bytes, so that a false count ends with them; here and below.
+    // Here and below, each element consumes input, so a bogus count fails at the end of the input.
     for _ in 0..reader.count().ok()? {
         topics.insert(Arc::from(reader.string().ok()?));
     }
@@ -104,22 +104,22 @@ fn read_partitions(reader: &mut Reader<'_>) -> Option<NamedPartitions> {
     Some(read)
 }
 
-/// Adds the topics of one subscription, whatever follows them; `None` when they cannot be read.
+/// Adds a subscription's topics to `topics` and ignores its other fields. Returns `None` if the topics are malformed.
 pub(super) fn add_topics(subscription: &[u8], topics: &mut BTreeSet<Arc<str>>) -> Option<()> {
     let mut reader = Reader::new(subscription);
     read_version(&mut reader)?;
     add_read_topics(&mut reader, topics)
 }
 
-/// What a leader assigned to a member.
+/// The assignment that a group leader computed for a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct LedAssignment {
     pub(super) partitions: NamedPartitions,
-    /// What the leader's assignor says to the member's own besides: only those two understand it.
+    /// Whether the assignment has user data, which only the clients' assignor can interpret.
     pub(super) has_user_data: bool,
 }
 
-/// Reads an assignment as a leader made it; nothing at all is one without partitions.
+/// Parses a leader's assignment. Empty input is an assignment without partitions.
 pub(super) fn read_assignment(bytes: &[u8]) -> Option<LedAssignment> {
     if bytes.is_empty() {
         return Some(LedAssignment::default());
@@ -132,7 +132,7 @@ pub(super) fn read_assignment(bytes: &[u8]) -> Option<LedAssignment> {
     })
 }
 
-/// An assignment in the version in which its member subscribed.
+/// Encodes an assignment in the version of the member's subscription.
 pub(super) fn write_assignment(version: i16, assignment: &Assignment, topics: &TopicsView) -> Bytes {
     let mut writer = Writer::default();
     writer.i16(version);
@@ -152,7 +152,7 @@ pub(super) fn write_assignment(version: i16, assignment: &Assignment, topics: &T
     writer.finish()
 }
 
-/// Partitions by the identities of their topics; topics that are not there are left out.
+/// Converts topic names to topic ids. Unknown topics are omitted.
 pub(super) fn identified(named: &NamedPartitions, topics: &TopicsView) -> Assignment {
     let of = |name: &str| topics.topic_by_name(name).map(|topic| topic.id);
     let found = named
@@ -278,7 +278,7 @@ mod tests {
         assert_eq!(read_assignment(b""), Some(LedAssignment::default()));
         assert_eq!(read_assignment(b"\0"), None);
         assert_eq!(read_assignment(b"\0\0\x7f\xff\xff\xff"), None);
-        // What a custom assignor adds is seen; that it adds nothing is no data.
+        // User data from a custom assignor is detected, and empty user data counts as none.
         let partitions = &golden[..golden.len() - 4];
         let has_user_data = |end: &[u8]| {
             let read = read_assignment(&[partitions, end].concat());

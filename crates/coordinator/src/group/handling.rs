@@ -1,4 +1,4 @@
-//! From a request to the group that it is about, and back.
+//! Dispatches requests to their groups and builds the responses.
 
 use kafka_protocol::{
     messages::{
@@ -25,9 +25,9 @@ use super::{
 };
 use crate::runtime::{CoordinatorRecord, Now, ReplyToken};
 
-/// From which version on OffsetCommit may say that there is no such group (KIP-848).
+/// The first OffsetCommit version that can return GROUP_ID_NOT_FOUND (KIP-848).
 const COMMIT_KNOWS_GROUP_NOT_FOUND: i16 = 9;
-/// From which version on DescribeGroups says that there is no such group (KIP-1043).
+/// The first DescribeGroups version that returns GROUP_ID_NOT_FOUND (KIP-1043).
 const DESCRIBE_KNOWS_GROUP_NOT_FOUND: i16 = 6;
 
 /// A request that is being handled.
@@ -40,8 +40,8 @@ pub(super) struct Handling<'a> {
 }
 
 impl GroupShard {
-    /// Handles one request. Its answer is in this outcome, or, of a JoinGroup or SyncGroup that has
-    /// to wait, in a later one.
+    /// Handles one request. The response is in this outcome, or in a later one if a JoinGroup or SyncGroup request is
+    /// parked.
     pub fn handle(&mut self, now: Now, caller: &Caller, token: ReplyToken, request: GroupRequest) -> Outcome {
         let mut outcome = Outcome::default();
         let refusal = record_bounds::refuse(&request, caller, &self.config);
@@ -79,7 +79,7 @@ impl Handling<'_> {
         .on_behalf_of(self.caller)
     }
 
-    /// A group that is there, with what its handling may use.
+    /// Returns an existing group and the context for handling the request.
     pub(super) fn group(&mut self, id: &str) -> Option<(&mut GroupEntry, Effects<'_>)> {
         let shard = &mut *self.shard;
         let entry = shard.groups.get_mut(id)?;
@@ -94,7 +94,7 @@ impl Handling<'_> {
         Some((entry, fx))
     }
 
-    /// A group, made if it is not there. If nothing comes of it, it is forgotten after the request.
+    /// Returns a group, creating it if necessary. A group that stays vacant is removed after the request.
     pub(super) fn group_or_new(&mut self, id: &str) -> (&mut GroupEntry, Effects<'_>) {
         let shard = &mut *self.shard;
         let entry = shard
@@ -181,7 +181,7 @@ impl Handling<'_> {
             let reply = refused(ErrorCode::InvalidSessionTimeout);
             return self.answer_now(reply);
         }
-        // Only who has no id yet founds a group.
+        // Only a request without a member id can create a group.
         let founds = body.member_id.is_empty();
         if !founds && !self.shard.groups.contains_key(body.group_id.as_str()) {
             let reply = refused(ErrorCode::UnknownMemberId);
@@ -316,7 +316,7 @@ impl Handling<'_> {
         let entry = self.shard.groups.get(group_id.as_str());
         let reply = match entry.map(|entry| &entry.group) {
             Some(Group::Classic(group)) => group.describe(group_id),
-            // One of the other protocol is none that this request can describe.
+            // DescribeGroups cannot describe a KIP-848 group, so it is reported like a missing group.
             other => {
                 let dead = DescribedGroup::default()
                     .with_group_id(group_id.clone())
@@ -338,7 +338,7 @@ impl Handling<'_> {
         let passes = |filter: &[StrBytes], is: &str| {
             filter.is_empty() || filter.iter().any(|name| name.trim().eq_ignore_ascii_case(is))
         };
-        // Only what is asked for is made.
+        // Filter first, so that entries are built only for matching groups.
         let groups = self.shard.groups.values().filter_map(|entry| {
             let group = &entry.group;
             let wanted = passes(&filters.states_filter, group.state_name())

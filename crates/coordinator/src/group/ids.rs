@@ -1,4 +1,4 @@
-//! Names and numbers of groups and their members.
+//! Identifiers, generations and epochs of groups and their members.
 
 use std::{borrow::Borrow, fmt, sync::Arc};
 
@@ -6,7 +6,7 @@ use kafka_protocol::protocol::StrBytes;
 
 pub(super) use crate::wire::{LONGEST_STRING, fits};
 
-/// The longest beginning of a string that has no more than `limit` bytes.
+/// Returns the longest prefix of a string that has at most `limit` bytes.
 pub(super) fn clip(text: &str, limit: usize) -> &str {
     let mut end = text.len().min(limit);
     while !text.is_char_boundary(end) {
@@ -15,7 +15,7 @@ pub(super) fn clip(text: &str, limit: usize) -> &str {
     &text[..end]
 }
 
-/// A string of its own for an answer.
+/// Copies a string for a response.
 pub(super) fn wire(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
@@ -27,19 +27,19 @@ macro_rules! name {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// The name as it travels.
+            /// Returns the id as a string.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
 
-            /// A copy for an answer.
+            /// Copies the id for a response.
             pub fn to_wire(&self) -> StrBytes {
                 wire(&self.0)
             }
         }
 
         impl From<&str> for $name {
-            /// Copies, so that what is kept does not keep a whole request alive.
+            /// Copies the string, so that the id does not keep the request buffer alive.
             fn from(name: &str) -> Self {
                 Self(Arc::from(name))
             }
@@ -77,7 +77,7 @@ name! {
     GroupId
 }
 name! {
-    /// The name that the coordinator gave to one member of a group for one life of it.
+    /// The id of a group member, valid for one membership.
     MemberId
 }
 name! {
@@ -86,22 +86,22 @@ name! {
 }
 
 impl MemberId {
-    /// Bytes of what makes an id unique.
+    /// The length of the suffix that makes a member id unique, in bytes.
     pub(super) const SUFFIX: usize = 1 + uuid::fmt::Hyphenated::LENGTH;
 
-    /// The id of a new member: who it is, then what makes it unique, as Kafka makes them.
+    /// Generates a member id in Kafka's format: the instance id or client id, followed by a UUID.
     pub(super) fn fresh(client_id: &str, instance: Option<&str>, unique: uuid::Uuid) -> Self {
         let who = clip(instance.unwrap_or(client_id), LONGEST_STRING - Self::SUFFIX);
         Self::from(format!("{who}-{unique}"))
     }
 }
 
-/// Counts the assignments of one group: members of different generations own nothing together.
+/// The generation of a classic group, which increases with each rebalance. Assignments are valid for one generation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GenerationId(pub i32);
 
 impl GenerationId {
-    /// The generation after this one; numbers that Kafka's wire can hold begin anew after the last.
+    /// Returns the next generation, wrapping to 1 after `i32::MAX`.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0.checked_add(1).unwrap_or(1))
@@ -114,20 +114,20 @@ impl fmt::Display for GenerationId {
     }
 }
 
-/// Counts what changed about a group of the KIP-848 protocol. Its target assignment has the epoch for
-/// which it was computed, and each member the one that it has reached on its way to the target.
+/// The epoch of a KIP-848 group, which increases with each change. The target assignment has the epoch that it was
+/// computed for, and each member has the epoch that it has reconciled to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupEpoch(pub i32);
 
 impl GroupEpoch {
-    /// What a member names that joins, and a group has that never changed.
+    /// The epoch that a joining member sends, and the epoch of a new group.
     pub const JOINING: Self = Self(0);
-    /// What a member names that leaves for good.
+    /// The epoch that a member sends to leave permanently.
     pub const LEAVING: Self = Self(-1);
-    /// What a static member names that leaves and will be back, and has until it is.
+    /// The epoch that a static member sends to leave temporarily, and keeps until it returns.
     pub const AWAY: Self = Self(-2);
 
-    /// The epoch after this one; numbers that Kafka's wire can hold begin anew after the last.
+    /// Returns the next epoch, wrapping to 1 after `i32::MAX`.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0.checked_add(1).unwrap_or(1))

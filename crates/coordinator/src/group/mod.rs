@@ -1,17 +1,17 @@
-//! The group coordinator as a pure state machine: all groups of one `__consumer_offsets` partition.
+//! The group coordinator as a pure state machine for all groups of one `__consumer_offsets` partition.
 //!
-//! **Owns** the rules of Kafka's two group protocols, of committed offsets and of the records in
-//! which both are kept. A [`GroupShard`] takes a request and the time, and returns an [`Outcome`]:
-//! records to append, and answers, each with the [`Barrier`] that it waits for.
+//! **Owns** the rules of Kafka's two group protocols, committed offsets, and the records that store both. A
+//! [`GroupShard`] takes a request and the current time, and returns an [`Outcome`]: records to append, and responses,
+//! each with the [`Barrier`] that it waits for.
 //!
-//! **Never** reads a clock, draws a random number, waits, locks or touches a file or a socket: what
-//! it cannot know (the time, a fresh member id's UUID) comes in with the event.
+//! **Never** reads a clock, generates random numbers, waits, locks or does I/O. Such inputs (the time, the UUID for a
+//! new member id) arrive with the event.
 //!
-//! State changes at once, before its record is committed, and by the same function that replays the
-//! log. When an append fails the shard is dropped and loaded again (`docs/internals/design.md`, "Groups").
+//! State changes immediately, before its record is committed, through the same function that replays the log. If an
+//! append fails, the shard is dropped and reloaded (`docs/internals/design.md`, "Groups").
 //!
-//! A group is of the classic protocol or of that of KIP-848, and may become one of the other while it runs.
-//! What is recorded decides which it is.
+//! A group uses either the classic protocol or the KIP-848 protocol, and can migrate between them online. Its records
+//! determine which protocol it uses.
 
 mod assignor;
 mod classic;

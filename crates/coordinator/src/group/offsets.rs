@@ -1,4 +1,4 @@
-//! The offsets that one group committed, and the requests about them.
+//! A group's committed offsets, and the requests that commit, fetch and delete them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -26,16 +26,17 @@ use super::{
     waiting_offsets::WaitingOffsets,
 };
 
-/// What a fetch is told of a partition where an offset waits for the end of a transaction.
+/// How OffsetFetch treats a partition that has a pending transactional offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Undecided {
-    /// To come again: who goes on from the offset before would read twice what the transaction has consumed (KIP-447).
+    /// Return UNSTABLE_OFFSET_COMMIT, so that the client retries. Resuming from the previous offset would reprocess the
+    /// records that the transaction consumed (KIP-447).
     Refused,
-    /// The offset before.
+    /// Return the last committed offset.
     AsBefore,
 }
 
-/// Committed offsets by topic and partition, and those that may become such.
+/// A group's committed offsets and pending transactional offsets, by topic and partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct GroupOffsets {
     committed: BTreeMap<Arc<str>, BTreeMap<PartitionIndex, OffsetValue>>,
@@ -43,7 +44,7 @@ pub(super) struct GroupOffsets {
 }
 
 impl GroupOffsets {
-    /// Whether none is there, and none can come out of a transaction.
+    /// Whether there are neither committed nor pending offsets.
     pub(super) fn is_empty(&self) -> bool {
         self.committed.is_empty() && self.waiting.is_empty()
     }
@@ -52,7 +53,7 @@ impl GroupOffsets {
         &self.waiting
     }
 
-    /// The committed ones, in order.
+    /// Iterates over the committed offsets, ordered by topic and partition.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, PartitionIndex, &OffsetValue)> {
         self.committed.iter().flat_map(|(topic, partitions)| {
             partitions
@@ -65,8 +66,8 @@ impl GroupOffsets {
         self.committed.get(topic)?.get(&partition)
     }
 
-    /// Sets one offset, or forgets it: the only function that changes offsets outside of transactions, for requests and
-    /// for the log that is replayed.
+    /// Sets or deletes one offset. This is the only function that changes offsets outside transactions, both when
+    /// handling requests and when replaying the log.
     pub(super) fn apply(&mut self, key: &OffsetKey, value: Option<OffsetValue>) {
         match value {
             Some(value) => {
@@ -95,8 +96,8 @@ impl GroupOffsets {
         partitions.insert(key.partition, value);
     }
 
-    /// Has an offset of a record at `at` wait for the end of a producer's transaction. Whether it is the producer's first
-    /// in the partition.
+    /// Adds a pending transactional offset whose record is at log offset `at`. Returns whether it is the producer's
+    /// first pending offset for the partition.
     pub(super) fn wait(
         &mut self,
         key: &OffsetKey,
@@ -107,14 +108,14 @@ impl GroupOffsets {
         self.waiting.add(key, producer, at, value)
     }
 
-    /// Decides about what a producer has waiting in a partition.
+    /// Commits or discards a producer's pending offset for a partition.
     pub(super) fn end(&mut self, key: &OffsetKey, producer: ProducerId, end: TransactionEnd) {
         if let Some(value) = self.waiting.end(key, producer, end) {
             self.set(key, value);
         }
     }
 
-    /// Tombstones for all offsets of the topics that `which` names, those among them that wait.
+    /// Returns tombstones for all committed and pending offsets of the topics that `which` selects.
     pub(super) fn deletion(&self, group: &GroupId, mut which: impl FnMut(&str) -> bool) -> Vec<Change> {
         let committed = self.iter().map(|(topic, partition, _)| (topic, partition));
         let waiting = self.waiting.partitions();
@@ -125,7 +126,8 @@ impl GroupOffsets {
             .collect()
     }
 
-    /// Tombstones for the offsets that `has_expired` names. Where another one waits, the transaction decides first.
+    /// Returns tombstones for the offsets that `has_expired` selects. Partitions with a pending offset are skipped
+    /// until the transaction ends.
     pub(super) fn expiry(
         &self,
         group: &GroupId,
@@ -139,7 +141,7 @@ impl GroupOffsets {
             .collect()
     }
 
-    /// Answers one group of an OffsetFetch: a partition without an offset has offset −1, no error.
+    /// Builds one group's OffsetFetch response. A partition without an offset gets offset −1 and no error.
     pub(super) fn fetch(&self, request: &OffsetFetchRequestGroup, undecided: Undecided) -> GroupReply {
         let fetched = |topic: &str, index: i32, value: Option<&OffsetValue>| {
             if undecided == Undecided::Refused && self.waiting.has(topic, PartitionIndex(index)) {
@@ -181,8 +183,7 @@ impl GroupOffsets {
         )
     }
 
-    /// Answers an OffsetDelete that the group allows. Topics that it is subscribed to keep their
-    /// offsets.
+    /// Handles a validated OffsetDelete request. Subscribed topics keep their offsets.
     pub(super) fn delete(
         &self,
         group: &GroupId,
@@ -240,7 +241,7 @@ fn tombstone(group: &GroupId, topic: &Arc<str>, partition: PartitionIndex) -> Ch
     Change::Offset(key, None)
 }
 
-/// What a client says of one partition in either commit.
+/// One partition of an OffsetCommit or TxnOffsetCommit request.
 struct Commit<'a> {
     partition: i32,
     offset: i64,
@@ -248,12 +249,12 @@ struct Commit<'a> {
     metadata: Option<&'a str>,
 }
 
-/// Turns what clients say into what is kept.
+/// Validates committed offsets and converts them to changes.
 struct Keeper<'a> {
     group: &'a GroupId,
     config: &'a GroupConfig,
     now: Now,
-    /// When the offsets expire, where the client says so.
+    /// The expiry time of the offsets, if the client set a retention time.
     expire_timestamp_ms: Option<i64>,
 }
 
@@ -273,7 +274,7 @@ impl Keeper<'_> {
         };
         let value = OffsetValue {
             offset: Offset(commit.offset),
-            // What has an expiry has no epoch in the log, so it has none here either.
+            // The record version with an expiry time has no leader epoch, so drop the epoch in memory too.
             leader_epoch: LeaderEpoch::from_wire(commit.leader_epoch)
                 .filter(|_| self.expire_timestamp_ms.is_none()),
             metadata: metadata.into(),
@@ -284,7 +285,7 @@ impl Keeper<'_> {
     }
 }
 
-/// Has a change made, or tells why not.
+/// Adds a valid change to `changes`, and returns the partition's error code.
 fn code_of(kept: Result<Change, ErrorCode>, changes: &mut Vec<Change>) -> i16 {
     match kept {
         Ok(change) => {
@@ -295,14 +296,14 @@ fn code_of(kept: Result<Change, ErrorCode>, changes: &mut Vec<Change>) -> i16 {
     }
 }
 
-/// Answers an OffsetCommit that the group allows: each partition on its own.
+/// Handles an OffsetCommit request that the group has accepted. Each partition succeeds or fails independently.
 pub(super) fn commit(
     group: &GroupId,
     config: &GroupConfig,
     now: Now,
     request: &OffsetCommitRequest,
 ) -> (Vec<Change>, GroupReply) {
-    // −1 means what the group's offsets have; versions above 4 have no such field.
+    // −1 selects the default retention. Versions above 4 do not have this field.
     let expire_timestamp_ms =
         (request.retention_time_ms != -1).then(|| now.wall_ms.saturating_add(request.retention_time_ms));
     let keeper = Keeper {
@@ -337,7 +338,8 @@ pub(super) fn commit(
     (changes, GroupReply::CommitOffsets(reply))
 }
 
-/// Answers a TxnOffsetCommit that the group allows. The changes are to be written in the producer's transaction.
+/// Handles a TxnOffsetCommit request that the group has accepted. The caller must write the changes in the producer's
+/// transaction.
 pub(super) fn commit_in_transaction(
     config: &GroupConfig,
     now: Now,
@@ -375,7 +377,7 @@ pub(super) fn commit_in_transaction(
 }
 
 fn metadata_too_large(config: &GroupConfig, metadata: &str) -> bool {
-    // Counted only where it can matter: no string has more UTF-16 units than bytes.
+    // Count UTF-16 code units only if necessary: a string never has more of them than bytes.
     metadata.len() > LONGEST_STRING
         || metadata.len() > config.offset_metadata_max_bytes
             && metadata.encode_utf16().count() > config.offset_metadata_max_bytes

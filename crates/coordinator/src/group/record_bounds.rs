@@ -1,8 +1,8 @@
-//! Refuses what no record could hold, before it changes anything.
+//! Rejects requests whose data would not fit in a record, before they change any state.
 //!
-//! Strings of Kafka's group records have lengths of 16 bits, those of requests do not; and a record has
-//! to fit a batch: one request could otherwise make a group that cannot be written down, and every
-//! generation of it would end where its leader assigns.
+//! Strings in Kafka's group records have 16-bit lengths, but strings in requests can be longer. A record must also fit
+//! in a batch. Without these checks, one request could create a group that cannot be stored, and every rebalance would
+//! fail when the leader sends its assignment.
 
 use kafka_protocol::messages::JoinGroupRequest;
 use protocol::ErrorCode;
@@ -13,14 +13,14 @@ use super::{
     request::{Caller, GroupRequest},
 };
 
-/// Protocols that one member may support. Clients have a handful; what a group compares grows with the square.
+/// The maximum number of protocols per member. Clients have a handful, and comparing them takes quadratic time.
 const PROTOCOLS_MAX: usize = 256;
 
-/// What a group's record with one member takes at most besides its strings and what that member says:
-/// versions, lengths and numbers.
+/// The maximum overhead of a group record with one member, excluding strings and member metadata: versions, lengths and
+/// numbers.
 const FRAMING: usize = 64;
 
-/// Why a request is refused before any group is looked at, if it is.
+/// Returns the error for a request that is invalid in any group, or `None` if it is valid.
 pub(super) fn refuse(request: &GroupRequest, caller: &Caller, config: &GroupConfig) -> Option<ErrorCode> {
     let group_id = request.group_id().unwrap_or_default();
     if !fits(group_id) || group_id.is_empty() && needs_group_id(request) {
@@ -38,20 +38,20 @@ pub(super) fn refuse(request: &GroupRequest, caller: &Caller, config: &GroupConf
     if !fits(instance_id) {
         return Some(ErrorCode::InvalidRequest);
     }
-    // No coordinator gave such an id to anyone: its owner joins anew without one.
+    // No coordinator can have issued such an id. This error makes the client rejoin without one.
     if !fits(&body.member_id) {
         return Some(ErrorCode::UnknownMemberId);
     }
-    // What Kafka's coordinator makes of a record that the log refuses for its size.
+    // Kafka's coordinator returns this error when the log rejects a record as too large.
     let fits_record = record_size_alone(body, caller) <= config.max_records_bytes;
     (!fits_record).then_some(ErrorCode::UnknownServerError)
 }
 
-/// The size of the group's record, had it no member but this one, and nothing assigned to it yet.
+/// Returns the size of the group's record with only this member and no assignment.
 fn record_size_alone(body: &JoinGroupRequest, caller: &Caller) -> usize {
     let says = body.protocols.iter().map(|it| it.name.len() + it.metadata.len());
     let instance_id = body.group_instance_id.as_deref().unwrap_or_default();
-    // The member's id stands there twice: it is the leader.
+    // The member id occurs twice, because the member is also the leader.
     let longest_fresh_id = caller.client_id.len().max(instance_id.len()) + MemberId::SUFFIX;
     FRAMING
         + body.group_id.len()
@@ -63,8 +63,8 @@ fn record_size_alone(body: &JoinGroupRequest, caller: &Caller) -> usize {
         + caller.client_host.len()
 }
 
-/// Commits, fetches of offsets and most of administration know the group without a name, which early
-/// consumers used.
+/// Whether a request needs a non-empty group id. Offset commits, offset fetches and most admin requests accept the
+/// empty id, which early consumers used.
 fn needs_group_id(request: &GroupRequest) -> bool {
     match request {
         GroupRequest::Join { .. }
@@ -74,7 +74,7 @@ fn needs_group_id(request: &GroupRequest) -> bool {
         | GroupRequest::CommitInTransaction { .. }
         | GroupRequest::DeleteOffsets(_)
         | GroupRequest::DescribeConsumer(_) => true,
-        // Refused with a sentence of its own.
+        // This request is validated separately, with an error message.
         GroupRequest::ConsumerHeartbeat { .. } => false,
         GroupRequest::CommitOffsets(_)
         | GroupRequest::FetchOffsets { .. }

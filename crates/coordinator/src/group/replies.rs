@@ -1,4 +1,4 @@
-//! Answers that are the same wherever they are given.
+//! Constructors for common responses, mostly errors.
 
 use kafka_protocol::{
     messages::{
@@ -19,13 +19,13 @@ use protocol::ErrorCode;
 
 use super::request::GroupReply;
 
-/// The state that a group is said to have when there is none of its name.
+/// The state that is reported for a group that does not exist.
 pub(super) const DEAD: &str = "Dead";
 
-/// From which version on JoinGroup's answer may leave the protocol out.
+/// The first JoinGroup version whose response may have a null protocol name.
 const JOIN_PROTOCOL_NULLABLE: i16 = 7;
 
-/// A JoinGroup that is refused.
+/// Builds a JoinGroup error response.
 pub(super) fn join_refused(api_version: i16, member_id: StrBytes, error: ErrorCode) -> GroupReply {
     GroupReply::Join(
         JoinGroupResponse::default()
@@ -38,7 +38,7 @@ pub(super) fn join_refused(api_version: i16, member_id: StrBytes, error: ErrorCo
     )
 }
 
-/// A SyncGroup that is refused.
+/// Builds a SyncGroup error response.
 pub(super) fn sync_refused(error: ErrorCode) -> GroupReply {
     GroupReply::Sync(
         SyncGroupResponse::default()
@@ -48,12 +48,12 @@ pub(super) fn sync_refused(error: ErrorCode) -> GroupReply {
     )
 }
 
-/// The answer to a Heartbeat.
+/// Builds a Heartbeat response.
 pub(super) fn heartbeat(error: ErrorCode) -> GroupReply {
     GroupReply::Heartbeat(HeartbeatResponse::default().with_error_code(error.code()))
 }
 
-/// A ConsumerGroupHeartbeat that is refused, and why in words.
+/// Builds a ConsumerGroupHeartbeat error response with an optional message.
 pub(super) fn consumer_heartbeat_refused(error: ErrorCode, why: Option<String>) -> GroupReply {
     GroupReply::ConsumerHeartbeat(
         ConsumerGroupHeartbeatResponse::default()
@@ -62,7 +62,7 @@ pub(super) fn consumer_heartbeat_refused(error: ErrorCode, why: Option<String>) 
     )
 }
 
-/// One group of a ConsumerGroupDescribe that is refused, and why in words.
+/// Builds one group's ConsumerGroupDescribe error with an optional message.
 pub(super) fn describe_consumer_refused(
     group: &messages::GroupId,
     error: ErrorCode,
@@ -76,12 +76,12 @@ pub(super) fn describe_consumer_refused(
     )
 }
 
-/// A LeaveGroup that is refused as a whole.
+/// Builds a LeaveGroup response with a top-level error.
 pub(super) fn leave_refused(error: ErrorCode) -> GroupReply {
     GroupReply::Leave(LeaveGroupResponse::default().with_error_code(error.code()))
 }
 
-/// An OffsetCommit that is refused: the answer has an error only per partition.
+/// Builds an OffsetCommit error response. The response has no top-level error, so every partition gets the error.
 pub(super) fn commit_refused(body: &OffsetCommitRequest, error: ErrorCode) -> GroupReply {
     let topics = body.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
@@ -97,7 +97,7 @@ pub(super) fn commit_refused(body: &OffsetCommitRequest, error: ErrorCode) -> Gr
     GroupReply::CommitOffsets(OffsetCommitResponse::default().with_topics(topics.collect()))
 }
 
-/// A TxnOffsetCommit that is refused: its answer, too, has an error only per partition.
+/// Builds a TxnOffsetCommit error response. The response has no top-level error, so every partition gets the error.
 pub(super) fn transactional_commit_refused(body: &TxnOffsetCommitRequest, error: ErrorCode) -> GroupReply {
     let topics = body.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
@@ -112,7 +112,7 @@ pub(super) fn transactional_commit_refused(body: &TxnOffsetCommitRequest, error:
     GroupReply::CommitInTransaction(TxnOffsetCommitResponse::default().with_topics(topics.collect()))
 }
 
-/// One group of an OffsetFetch that is refused.
+/// Builds one group's OffsetFetch error.
 pub(super) fn fetch_refused(group: &OffsetFetchRequestGroup, error: ErrorCode) -> GroupReply {
     GroupReply::FetchOffsets(
         OffsetFetchResponseGroup::default()
@@ -121,12 +121,12 @@ pub(super) fn fetch_refused(group: &OffsetFetchRequestGroup, error: ErrorCode) -
     )
 }
 
-/// An OffsetDelete that is refused.
+/// Builds an OffsetDelete error response.
 pub(super) fn delete_offsets_refused(error: ErrorCode) -> GroupReply {
     GroupReply::DeleteOffsets(OffsetDeleteResponse::default().with_error_code(error.code()))
 }
 
-/// One group of a DescribeGroups that is refused.
+/// Builds one group's DescribeGroups error.
 pub(super) fn describe_refused(group: &messages::GroupId, error: ErrorCode) -> GroupReply {
     GroupReply::Describe(
         DescribedGroup::default()
@@ -135,7 +135,7 @@ pub(super) fn describe_refused(group: &messages::GroupId, error: ErrorCode) -> G
     )
 }
 
-/// One group of a DeleteGroups.
+/// Builds one group's DeleteGroups result.
 pub(super) fn delete(group: &messages::GroupId, error: ErrorCode) -> GroupReply {
     GroupReply::Delete(
         DeletableGroupResult::default()

@@ -1,4 +1,4 @@
-//! What comes into a [`GroupShard`](super::GroupShard) and what goes out.
+//! The requests and responses of a [`GroupShard`](super::GroupShard).
 
 use std::{fmt, sync::Arc};
 
@@ -22,38 +22,39 @@ use super::replies;
 use crate::runtime::{self, TransactionWriter};
 pub use crate::runtime::{Barrier, Now, ReplyToken};
 
-/// An answer to one request about groups.
+/// The response to one group request.
 pub type Answer = runtime::Answer<GroupReply>;
 
-/// What an event led to. Records that change a group's protocol are the first of their event and fit one batch; what is
-/// more than that (a commit of very many offsets, a group deleted, offsets expired) may be spread over several.
+/// The records and responses that an event produced. The records of a protocol migration come first in their event and
+/// fit in one batch. Larger events (a commit of very many offsets, a group deletion, offset expiry) may span several
+/// batches.
 pub type Outcome = runtime::Outcome<GroupReply>;
 
-/// Who asks, and in which version of the API.
+/// The client that sent a request, and the request's API version.
 #[derive(Clone, Debug)]
 pub struct Caller {
     /// The client id from the request's header; a new member's id begins with it.
     pub client_id: StrBytes,
     /// The client's address, as `DescribeGroups` shows it.
     pub client_host: StrBytes,
-    /// The version of the request, which the answer will have too.
+    /// The API version of the request and its response.
     pub api_version: i16,
-    /// What a pattern may stand for that the client subscribes with.
+    /// The topics that the client's regular expression subscription may match.
     pub topics: VisibleTopics,
 }
 
-/// The topics that a client may see.
+/// The topics that a client is authorized to see.
 #[derive(Clone, Default)]
 pub enum VisibleTopics {
-    /// Every one.
+    /// All topics.
     #[default]
     All,
-    /// Those for whose names this is true.
+    /// The topics whose names satisfy this predicate.
     Some(Arc<dyn Fn(&str) -> bool + Send + Sync>),
 }
 
 impl VisibleTopics {
-    /// Whether the topic of this name is among them.
+    /// Whether the topic with this name is visible.
     pub fn contain(&self, name: &str) -> bool {
         match self {
             Self::All => true,
@@ -78,7 +79,7 @@ pub enum GroupRequest {
     Join {
         /// The request.
         body: JoinGroupRequest,
-        /// Makes the member's id unique, if it needs one.
+        /// The UUID for a new member id, if one is needed.
         fresh_member_id: Uuid,
     },
     /// SyncGroup 0–5.
@@ -91,24 +92,25 @@ pub enum GroupRequest {
     ConsumerHeartbeat {
         /// The request.
         body: ConsumerGroupHeartbeatRequest,
-        /// The member's id, if it needs one.
+        /// The new member id, if one is needed.
         fresh_member_id: Uuid,
     },
-    /// OffsetCommit 2–9, with topics by name. Topics that do not exist are sorted out before.
+    /// OffsetCommit 2–9, with topics by name. The caller has already filtered out unknown topics.
     CommitOffsets(OffsetCommitRequest),
-    /// TxnOffsetCommit 0–5: an OffsetCommit in a producer's transaction. Topics that do not exist are sorted out before.
+    /// TxnOffsetCommit 0–5: an offset commit in a producer's transaction. The caller has already filtered out unknown
+    /// topics.
     CommitInTransaction {
         /// The request.
         body: TxnOffsetCommitRequest,
-        /// The producer, and why its records may be written.
+        /// The producer, and its permit to append to the partition.
         writer: TransactionWriter,
     },
-    /// One group of an OffsetFetch 1–9 (of versions below 8, its only one).
+    /// One group of an OffsetFetch 1–9. Versions below 8 have only one group.
     FetchOffsets {
-        /// Which offsets; no topics means all that the group has.
+        /// The offsets to fetch. A null topic list selects all of the group's offsets.
         group: OffsetFetchRequestGroup,
-        /// Whether offsets with a transaction pending on them are to be refused rather than told as
-        /// they were before it.
+        /// Whether a partition with a pending transactional offset returns an error instead of its last committed
+        /// offset.
         require_stable: bool,
     },
     /// OffsetDelete 0.
@@ -123,7 +125,7 @@ pub enum GroupRequest {
     Delete(messages::GroupId),
 }
 
-/// The answer to the [`GroupRequest`] of the same name.
+/// The response to the [`GroupRequest`] variant of the same name.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupReply {
     /// JoinGroup.
@@ -148,15 +150,15 @@ pub enum GroupReply {
     Describe(DescribedGroup),
     /// One group's part of ConsumerGroupDescribe.
     DescribeConsumer(DescribedConsumerGroup),
-    /// This shard's part of ListGroups, or why there is none.
+    /// This shard's part of ListGroups, or its error.
     List(Result<Vec<ListedGroup>, ErrorCode>),
     /// One group's part of DeleteGroups.
     Delete(DeletableGroupResult),
 }
 
 impl GroupRequest {
-    /// The answer that refuses the whole request, in the shape that version of it wants, and with a code
-    /// that clients know how to take there.
+    /// Builds a response that rejects the whole request, in the format of `api_version` and with an error code that
+    /// clients handle for this API.
     pub fn refused(&self, api_version: i16, error: ErrorCode) -> GroupReply {
         let error = self.understood(error);
         match self {
@@ -176,20 +178,20 @@ impl GroupRequest {
         }
     }
 
-    /// The code that stands for `error` in an answer to this request.
+    /// Maps `error` to a code that clients handle for this API.
     fn understood(&self, error: ErrorCode) -> ErrorCode {
         match (self, error) {
-            // Kafka's coordinator says so too: a member goes on until the groups are loaded.
+            // As in Kafka, members keep their assignments while the coordinator loads.
             (Self::Heartbeat(_), ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
-            // Clients know no LOAD_IN_PROGRESS here and would give up; joining again is harmless.
+            // Clients treat COORDINATOR_LOAD_IN_PROGRESS as fatal here, and rejoining is harmless.
             (Self::Sync(_), ErrorCode::CoordinatorLoadInProgress) => ErrorCode::RebalanceInProgress,
-            // Java's consumers before 3.9 know no NOT_AVAILABLE here.
+            // Java consumers before 3.9 do not handle COORDINATOR_NOT_AVAILABLE here.
             (Self::FetchOffsets { .. }, ErrorCode::CoordinatorNotAvailable) => ErrorCode::NotCoordinator,
             _ => error,
         }
     }
 
-    /// The group that is asked about; `None` for a question about all of them.
+    /// Returns the request's group id, or `None` for ListGroups.
     pub fn group_id(&self) -> Option<&str> {
         match self {
             Self::Join { body, .. } => Some(&body.group_id),
@@ -206,7 +208,7 @@ impl GroupRequest {
         }
     }
 
-    /// Whether records may follow from it.
+    /// Whether handling the request may append records.
     pub fn may_write(&self) -> bool {
         match self {
             Self::Join { .. }
@@ -225,7 +227,7 @@ impl GroupRequest {
         }
     }
 
-    /// In whose transaction it writes, if in any.
+    /// Returns the transactional producer, if the request writes in a transaction.
     pub fn writer(&self) -> Option<TransactionWriter> {
         match self {
             Self::CommitInTransaction { writer, .. } => Some(*writer),

@@ -22,12 +22,12 @@ use super::{
 };
 use crate::runtime::Now;
 
-/// A group by its protocol.
+/// A group of either protocol.
 #[derive(Clone, Debug)]
 pub(super) enum Group {
-    /// JoinGroup and SyncGroup; also a group that only has offsets.
+    /// A group that uses JoinGroup and SyncGroup, or that only has offsets.
     Classic(ClassicGroup),
-    /// ConsumerGroupHeartbeat (KIP-848); members of the classic protocol may be among its own.
+    /// A group that uses ConsumerGroupHeartbeat (KIP-848). It may also have classic members.
     Consumer(ConsumerGroup),
 }
 
@@ -39,7 +39,7 @@ impl Group {
         }
     }
 
-    /// Its state by Kafka's name.
+    /// Returns Kafka's name for the group's state.
     pub(super) fn state_name(&self) -> &'static str {
         match self {
             Self::Classic(group) => group.state().name(),
@@ -61,13 +61,13 @@ impl Group {
 pub(super) struct GroupEntry {
     pub(super) group: Group,
     pub(super) offsets: GroupOffsets,
-    /// Whether the last offset was deleted on request: as in Kafka, the group is there to be deleted until the next
-    /// look for what has expired.
+    /// Whether OffsetDelete removed the group's last offset. As in Kafka, the group then still exists, and can be
+    /// deleted, until the next expiry check.
     pub(super) keeps_name: bool,
 }
 
 impl GroupEntry {
-    /// A group of which nothing is known but its name.
+    /// Creates an empty classic group without offsets.
     pub(super) fn new(id: GroupId) -> Self {
         Self {
             group: Group::Classic(ClassicGroup::new(id)),
@@ -76,7 +76,7 @@ impl GroupEntry {
         }
     }
 
-    /// Whether nothing would be lost if it were forgotten.
+    /// Whether the entry has no state worth keeping.
     pub(super) fn is_vacant(&self) -> bool {
         self.offsets.is_empty()
             && match &self.group {
@@ -85,8 +85,8 @@ impl GroupEntry {
             }
     }
 
-    /// What records do to a group, while loading and while serving. What is said of a group of the one
-    /// protocol makes it one; that nothing is said any more of one of the other changes nothing.
+    /// Applies a record, both while loading and while serving. A record of the other protocol converts the group to
+    /// that protocol. A tombstone of the other protocol has no effect.
     pub(super) fn apply(&mut self, change: Change) {
         match (change, &mut self.group) {
             (Change::Offset(key, value), _) => self.offsets.apply(&key, value),
@@ -113,7 +113,7 @@ impl GroupEntry {
         }
     }
 
-    /// Applies changes and has them appended.
+    /// Applies changes and queues their records for appending.
     pub(super) fn write(&mut self, changes: Vec<Change>, fx: &mut Effects<'_>) {
         for change in changes {
             fx.record(&change);
@@ -121,7 +121,7 @@ impl GroupEntry {
         }
     }
 
-    /// The changes that leave nothing of a group.
+    /// Returns the tombstones that delete the group and its offsets.
     pub(super) fn deletion(&self, id: &GroupId) -> Vec<Change> {
         let mut changes = self.offsets.deletion(id, |_| true);
         match &self.group {
@@ -134,7 +134,7 @@ impl GroupEntry {
         changes
     }
 
-    /// Whether it may be deleted.
+    /// Whether the group has no members and may be deleted.
     pub(super) fn is_empty(&self) -> bool {
         match &self.group {
             Group::Classic(group) => group.is_empty(),
@@ -142,7 +142,7 @@ impl GroupEntry {
         }
     }
 
-    /// Whether it may be deleted because nobody asked for it: nobody is about to join either.
+    /// Whether the group may be deleted automatically: it has neither members nor pending members.
     fn is_abandoned(&self) -> bool {
         match &self.group {
             Group::Classic(group) => group.is_abandoned(),
@@ -151,24 +151,24 @@ impl GroupEntry {
     }
 }
 
-/// All groups of one `__consumer_offsets` partition, from the first record of its log to the last.
+/// The state of all groups in one `__consumer_offsets` partition.
 ///
-/// First [`replay`](Self::replay) for each record and [`topics_changed`](Self::topics_changed) once, then
-/// [`loaded`](Self::loaded), then [`handle`](Self::handle) and [`tick`](Self::tick) until the partition's
-/// leadership ends or an append fails: then [`unload`](Self::unload).
+/// Call [`replay`](Self::replay) for each record and [`topics_changed`](Self::topics_changed) once, and then
+/// [`loaded`](Self::loaded). After that, call [`handle`](Self::handle) and [`tick`](Self::tick) until leadership of the
+/// partition ends or an append fails. Finally, call [`unload`](Self::unload).
 #[derive(Debug)]
 pub struct GroupShard {
     pub(super) config: GroupConfig,
     pub(super) topics: Topics,
     pub(super) groups: BTreeMap<GroupId, GroupEntry>,
     pub(super) timers: Timers,
-    /// Where each producer has offsets that wait for the end of its transaction, and where it had some that were
-    /// deleted since. It follows from the log.
+    /// The keys of each producer's pending transactional offsets, including offsets that have since been deleted. It is
+    /// derived from the log.
     pub(super) undecided: HashMap<ProducerId, Vec<OffsetKey>>,
 }
 
 impl GroupShard {
-    /// A shard that has read nothing yet.
+    /// Creates an empty shard.
     pub fn new(config: GroupConfig) -> Self {
         Self {
             config,
@@ -179,13 +179,12 @@ impl GroupShard {
         }
     }
 
-    /// Takes over settings that changed while it runs. Timers that are set stay as they are.
+    /// Applies a configuration change. Running timers are not affected.
     pub fn configure(&mut self, config: GroupConfig) {
         self.config = config;
     }
 
-    /// Takes over the topics as they are now. Groups that are concerned find out with the next heartbeat of
-    /// one of their members.
+    /// Replaces the view of the topics. An affected group notices the change with the next heartbeat of a member.
     pub fn topics_changed(&mut self, view: Arc<TopicsView>) {
         if self.topics.version > 0 && Arc::ptr_eq(&self.topics.view, &view) {
             return;
@@ -194,10 +193,11 @@ impl GroupShard {
         self.topics.version += 1;
     }
 
-    /// Takes over one record of the log.
+    /// Applies one record from the log.
     ///
     /// # Errors
-    /// When the record cannot be read: then it changed nothing, and the load goes on with the next.
+    /// Fails if the record cannot be decoded. The state is then unchanged, and loading can continue with the next
+    /// record.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
         let change = Change::decode(key, value)?;
         self.take_over(change);
@@ -210,15 +210,15 @@ impl GroupShard {
         self.forget_if_vacant(&id);
     }
 
-    /// A group, made if it is not there.
+    /// Returns a group, creating it if necessary.
     pub(super) fn entry(&mut self, id: &GroupId) -> &mut GroupEntry {
         let groups = self.groups.entry(id.clone());
         groups.or_insert_with_key(|id| GroupEntry::new(id.clone()))
     }
 
-    /// Ends the load: timers begin to run, the sessions of replayed members among them.
+    /// Finishes loading by starting the timers, including the session timers of replayed members.
     pub fn loaded(&mut self, now: Now) {
-        // Nothing is written or answered: no replayed member waits, so no rebalance completes.
+        // This produces no records or responses: replayed members have no parked requests, so no rebalance completes.
         let mut nothing = Outcome::default();
         let mut fx = Effects::new(now, &self.config, &self.topics, &mut self.timers, &mut nothing);
         for entry in self.groups.values_mut() {
@@ -233,12 +233,12 @@ impl GroupShard {
         );
     }
 
-    /// When [`tick`](Self::tick) has something to do, on [`Now::instant_ms`]'s clock.
+    /// Returns when [`tick`](Self::tick) must next be called, on the clock of [`Now::instant_ms`].
     pub fn next_deadline(&self) -> Option<u64> {
         self.timers.next()
     }
 
-    /// Does what is due.
+    /// Fires all timers that are due.
     pub fn tick(&mut self, now: Now) -> Outcome {
         let mut outcome = Outcome::default();
         while let Some(due) = self.timers.pop_due(now.instant_ms) {
@@ -266,7 +266,7 @@ impl GroupShard {
                 TimerKey::MemberJoin(id, member) | TimerKey::MemberSync(id, member) => {
                     self.on_late(now, &id, member, &mut outcome, ConsumerGroup::speaks_classic);
                 }
-                // Forgotten by that.
+                // Removing the timer is enough to forget the issued id.
                 TimerKey::HandedOut(..) => {}
                 TimerKey::Expiry => self.expire(now, &mut outcome),
             }
@@ -274,7 +274,7 @@ impl GroupShard {
         outcome
     }
 
-    /// Has a timer's event handled by its group, if that is still there.
+    /// Runs a timer's event on its group, if the group still exists.
     fn on_group(
         &mut self,
         now: Now,
@@ -304,7 +304,7 @@ impl GroupShard {
         });
     }
 
-    /// Removes a member of a consumer group whose time is up, if it still is what it was too late with.
+    /// Removes a consumer group member whose timer has expired, if `is_late` confirms that the timer still applies.
     fn on_late(
         &mut self,
         now: Now,
@@ -322,8 +322,8 @@ impl GroupShard {
         });
     }
 
-    /// Forgets offsets that outlived their use, and groups of which nothing else is left (KIP-211). Without a
-    /// time to delete by no offset has.
+    /// Deletes expired offsets, and groups that have nothing else left (KIP-211). No offset expires while
+    /// [`Now::deletion_ms`] is unknown.
     fn expire(&mut self, now: Now, outcome: &mut Outcome) {
         let retention_ms = self.config.offsets_retention_ms;
         let mut fx = Effects::new(now, &self.config, &self.topics, &mut self.timers, outcome);
@@ -349,7 +349,7 @@ impl GroupShard {
         self.groups.retain(|_, entry| !entry.is_vacant());
     }
 
-    /// Forgets the offsets of topics that are no more.
+    /// Deletes the offsets of deleted topics.
     pub fn topics_deleted(&mut self, now: Now, topics: &[impl AsRef<str>]) -> Outcome {
         let mut outcome = Outcome::default();
         let mut fx = Effects::new(now, &self.config, &self.topics, &mut self.timers, &mut outcome);
@@ -362,19 +362,19 @@ impl GroupShard {
         outcome
     }
 
-    /// How many requests wait at groups for other members or for time to pass.
+    /// Returns the number of parked requests in all groups.
     pub fn waiting(&self) -> usize {
         self.groups
             .values()
             .map(|entry| match &entry.group {
                 Group::Classic(group) => group.waiting(),
-                // Every request is answered at once.
+                // Consumer groups never park requests.
                 Group::Consumer(_) => 0,
             })
             .sum()
     }
 
-    /// Forgets everything. Whoever waits is told to look for the coordinator elsewhere.
+    /// Drops all state, and returns a NOT_COORDINATOR response for each parked request.
     pub fn unload(mut self) -> Vec<Answer> {
         let mut outcome = Outcome::default();
         let now = Now {
@@ -391,7 +391,7 @@ impl GroupShard {
         outcome.replies
     }
 
-    /// A group that is nothing but a name is none.
+    /// Removes a group that has no state left.
     pub(super) fn forget_if_vacant(&mut self, id: &GroupId) {
         let Some(entry) = self.groups.get_mut(id) else {
             return;
@@ -401,7 +401,7 @@ impl GroupShard {
         } else if let Group::Consumer(group) = &entry.group
             && group.is_vacant()
         {
-            // What is left is offsets, which any group has.
+            // Only offsets remain, and a group with only offsets is a classic group.
             entry.group = Group::Classic(ClassicGroup::new(id.clone()));
         }
     }

@@ -1,32 +1,32 @@
-//! What is due when: sessions, rebalances, the search for what expired.
+//! A shard's timers for sessions, rebalances and offset expiry.
 
 use std::collections::{BTreeMap, HashMap};
 
 use super::ids::{GroupId, MemberId};
 
-/// What a timer is for. There is at most one for each.
+/// Identifies a timer. At most one timer runs for each key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum TimerKey {
-    /// A member (or a pending one) has been silent for its session timeout.
+    /// The session timeout of a member or a pending member.
     Session(GroupId, MemberId),
-    /// The members of a rebalancing group have had their time to join.
+    /// The deadline for the members of a rebalancing classic group to join.
     Join(GroupId),
-    /// The members of a new generation have had their time to sync.
+    /// The deadline for the members of a new generation to sync.
     Sync(GroupId),
-    /// A member of a consumer group has had its time to give partitions up.
+    /// The deadline for a consumer group member to revoke partitions.
     Revocation(GroupId, MemberId),
-    /// A classic member of a consumer group has had its time to join again.
+    /// The deadline for a classic member of a consumer group to rejoin.
     MemberJoin(GroupId, MemberId),
-    /// A classic member of a consumer group has had its time to sync.
+    /// The deadline for a classic member of a consumer group to sync.
     MemberSync(GroupId, MemberId),
-    /// Whoever was given this id by a consumer group has had its time to join with it. While the timer is set,
-    /// the id is known to be new, and not a removed member's.
+    /// The deadline for joining with a member id that a consumer group has issued. While the timer runs, the id is
+    /// known to be new and not that of a removed member.
     HandedOut(GroupId, MemberId),
-    /// It is time to look for expired offsets.
+    /// The next check for expired offsets.
     Expiry,
 }
 
-/// Deadlines, the earliest first; equal ones in the order in which they were set.
+/// A queue of timers, earliest first. Timers with the same deadline fire in the order in which they were set.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     queue: BTreeMap<(u64, u64), TimerKey>,
@@ -35,7 +35,7 @@ pub(super) struct Timers {
 }
 
 impl Timers {
-    /// Sets a timer, in place of the one that there may be for the same.
+    /// Sets a timer, replacing any timer with the same key.
     pub(super) fn schedule(&mut self, key: TimerKey, at_ms: u64) {
         let place = (at_ms, self.set);
         self.set += 1;
@@ -50,19 +50,19 @@ impl Timers {
         self.places.contains_key(key)
     }
 
-    /// Takes a timer back.
+    /// Cancels a timer.
     pub(super) fn cancel(&mut self, key: &TimerKey) {
         if let Some(place) = self.places.remove(key) {
             self.queue.remove(&place);
         }
     }
 
-    /// When the next one is due.
+    /// Returns the earliest deadline.
     pub(super) fn next(&self) -> Option<u64> {
         self.queue.first_key_value().map(|((at_ms, _), _)| *at_ms)
     }
 
-    /// Takes out one that is due.
+    /// Removes and returns the earliest timer, if it is due.
     pub(super) fn pop_due(&mut self, now_ms: u64) -> Option<TimerKey> {
         let first = self.queue.first_entry()?;
         if first.key().0 > now_ms {

@@ -1,26 +1,26 @@
-//! What the groups know of the cluster's topics: an immutable view that all shards of a broker share.
+//! An immutable view of the cluster's topics, shared by all group shards of a broker.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::OrdMap;
 use protocol::{PartitionIndex, TopicId, TopicName};
 
-/// The racks of a partition that is nowhere in particular.
+/// The empty set of racks.
 static NOWHERE: BTreeSet<Arc<str>> = BTreeSet::new();
 
-/// One topic, as far as assigning it is concerned.
+/// The metadata of one topic that assignors need.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicView {
-    /// The topic's identity: a topic that is created again under its name has another one.
+    /// The topic id. A topic that is recreated with the same name has a different id.
     pub id: TopicId,
-    /// Its name.
+    /// The topic name.
     pub name: TopicName,
-    /// For each partition, by its index, the racks of the brokers that hold it, where they tell one.
+    /// The racks of each partition's replicas, by partition index. Brokers without a rack are omitted.
     pub racks: Vec<BTreeSet<Arc<str>>>,
-    /// Says whether the topic or the number of its partitions has changed: the same for the same topic on
-    /// every broker and after every restart, so that it may stand in a record.
+    /// A hash of the topic's id, name and partition count. It is the same on every broker and across restarts, so it
+    /// can be stored in records.
     pub metadata_hash: u64,
-    /// The same, and whether a rack has: for groups that look at racks (KIP-1101).
+    /// A hash that also covers the replicas' racks, for rack-aware groups (KIP-1101).
     pub metadata_hash_with_racks: u64,
 }
 
@@ -45,7 +45,7 @@ impl TopicView {
 
     /// Its partitions, in their order.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionIndex> + use<> {
-        // Metadata numbers partitions in 31 bits.
+        // Partition indexes in the metadata fit in 31 bits.
         (0..i32::try_from(self.racks.len()).unwrap_or(i32::MAX)).map(PartitionIndex)
     }
 
@@ -55,10 +55,10 @@ impl TopicView {
     }
 }
 
-/// All topics of the cluster at one moment.
+/// A snapshot of all topics in the cluster.
 ///
-/// A clone is free; a later view is made from an earlier one by [`with`](Self::with) and
-/// [`without`](Self::without), so that what has not changed is not built again.
+/// Cloning is cheap. [`with`](Self::with) and [`without`](Self::without) derive a new view that shares the unchanged
+/// topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicsView {
     by_id: OrdMap<TopicId, Arc<TopicView>>,
@@ -66,22 +66,22 @@ pub struct TopicsView {
 }
 
 impl TopicsView {
-    /// The topic of this name.
+    /// Returns the topic with this name.
     pub fn topic_by_name(&self, name: &str) -> Option<&TopicView> {
         self.topic_by_id(*self.by_name.get(name)?)
     }
 
-    /// The topic of this identity.
+    /// Returns the topic with this id.
     pub fn topic_by_id(&self, id: TopicId) -> Option<&TopicView> {
         self.by_id.get(&id).map(AsRef::as_ref)
     }
 
-    /// Every topic, in the order of the names.
+    /// Iterates over the topics in name order.
     pub fn topics(&self) -> impl Iterator<Item = &TopicView> {
         self.by_name.values().filter_map(|&id| self.topic_by_id(id))
     }
 
-    /// The view with this topic, in the place of what had its identity or its name.
+    /// Returns the view with this topic, replacing any topic with the same id or name.
     #[must_use]
     pub fn with(mut self, topic: TopicView) -> Self {
         self = self.without(topic.id);
@@ -108,8 +108,8 @@ impl FromIterator<TopicView> for TopicsView {
     }
 }
 
-/// FNV-1a over everything, each text closed by a byte that none contains. Not the standard library's
-/// hasher: that may become another one with another compiler, and every group would rebalance.
+/// Hashes a topic with FNV-1a. Each string ends with a byte that no string contains. The standard library's hasher is
+/// not used because it may change between compiler versions, which would rebalance every group.
 fn hash<'r>(id: TopicId, name: &TopicName, racks: impl Iterator<Item = &'r BTreeSet<Arc<str>>>) -> u64 {
     const END_OF_TEXT: u8 = 0xff;
     const END_OF_PARTITION: u8 = 0xfe;
@@ -170,7 +170,7 @@ mod tests {
         let newer = older.clone().with(topic(2, "a", &[&[], &[]]));
         assert_eq!(newer.topics().count(), 1);
         assert!(newer.topic_by_id(TopicId(Uuid::from_u128(1))).is_none());
-        // That the older one is told to be gone later takes nothing of the newer one.
+        // A later deletion of the old topic does not affect the new one.
         assert_eq!(newer.clone().without(TopicId(Uuid::from_u128(1))), newer);
         assert_eq!(older.topics().count(), 1);
     }
@@ -200,7 +200,7 @@ mod tests {
             5,
             "identities, names and numbers of partitions"
         );
-        // It stands in records: it must be the same in every build.
+        // The hash is stored in records, so it must be the same in every build.
         assert_eq!(with_racks.metadata_hash_with_racks, 0x8dc4_0612_8565_716b);
     }
 }

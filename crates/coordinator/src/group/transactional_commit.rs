@@ -1,7 +1,8 @@
-//! Offsets that a producer commits in its transaction: TxnOffsetCommit, and what becomes of them.
+//! Transactional offset commits: TxnOffsetCommit and the end of its transaction.
 //!
-//! Who consumes, transforms and produces commits what it has read together with what it has written. Its offsets lie in
-//! the log as any others, but as part of the producer's transaction: they count from its marker on, or never.
+//! A consume-transform-produce application commits its input offsets together with its output. The offset records are
+//! stored like any others, but as part of the producer's transaction. They take effect with the commit marker, and
+//! never if the transaction aborts.
 
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 use protocol::{ErrorCode, Offset, ProducerId, batch::TransactionEnd};
@@ -16,10 +17,10 @@ use super::{
 use crate::runtime::CoordinatorRecord;
 
 impl GroupShard {
-    /// Takes over one record of the log that is part of a producer's transaction.
+    /// Applies one record from the log that is part of a producer's transaction.
     ///
     /// # Errors
-    /// As [`replay`](Self::replay).
+    /// See [`replay`](Self::replay).
     pub fn replay_in_transaction(
         &mut self,
         producer: ProducerId,
@@ -34,14 +35,14 @@ impl GroupShard {
                     self.undecided.entry(producer).or_default().push(key);
                 }
             }
-            // Nothing else is ever written in a transaction. Kafka, too, takes it as it would outside of one.
+            // Only offsets are ever written in a transaction. Like Kafka, apply anything else as a normal record.
             change => self.take_over(change),
         }
         Ok(())
     }
 
-    /// Takes over that a producer's transaction has ended: the offsets that it has committed count from now on, or they
-    /// are dropped, whatever has become of their groups since.
+    /// Applies a transaction marker. The producer's pending offsets are committed or discarded, regardless of how their
+    /// groups have changed since.
     pub fn transaction_ended(&mut self, producer: ProducerId, end: TransactionEnd) {
         for key in self.undecided.remove(&producer).unwrap_or_default() {
             if let Some(entry) = self.groups.get_mut(&key.group) {
@@ -53,7 +54,7 @@ impl GroupShard {
 }
 
 impl Handling<'_> {
-    /// Decides about a commit, and changes nothing: that is for the log to say.
+    /// Validates a transactional commit and queues its records. The state changes only once the log has accepted them.
     pub(super) fn commit_in_transaction(&mut self, body: &TxnOffsetCommitRequest) {
         let (token, now) = (self.token, self.now);
         let group = self
@@ -83,7 +84,7 @@ impl Handling<'_> {
     }
 }
 
-/// Whether a request says nothing of who consumes, as producers do that know only the group's name (before KIP-447).
+/// Whether a request has no member id, instance id or generation. Producers before KIP-447 send only the group id.
 pub(super) fn names_nobody(body: &TxnOffsetCommitRequest) -> bool {
     body.generation_id < 0 && body.member_id.is_empty() && body.group_instance_id.is_none()
 }

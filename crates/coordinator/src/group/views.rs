@@ -1,4 +1,4 @@
-//! What others may see of a shard: its groups with their offsets, and what of them would survive.
+//! Read-only views of a shard: its groups with their offsets, and its persistent state.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,7 +13,7 @@ use super::{
     topics::TopicsView,
 };
 
-/// Every state of a group of either protocol, by Kafka's name. One that is `Dead` is not there.
+/// Kafka's names for all group states of both protocols. `Dead` means that the group does not exist.
 pub const GROUP_STATES: [&str; 7] = [
     "Empty",
     "PreparingRebalance",
@@ -43,11 +43,10 @@ impl GroupKind {
     }
 }
 
-/// All groups of a shard with their committed offsets, for metrics. It copies as little as
-/// possible: it is made every few seconds of ten thousand groups, while their members wait.
+/// All groups of a shard with their committed offsets, for metrics. It copies as little as possible, because it is
+/// built every few seconds for up to ten thousand groups while their requests wait.
 ///
-/// It shows state that may not be committed yet: use it for figures, not for answers that others
-/// build on.
+/// It may include uncommitted state. Use it for statistics, not for responses that clients act on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LagView {
     /// The groups, by name.
@@ -61,7 +60,7 @@ pub struct GroupLag {
     pub group: GroupId,
     /// Its protocol.
     pub kind: GroupKind,
-    /// Its state, of [`GROUP_STATES`].
+    /// The group's state, one of [`GROUP_STATES`].
     pub state: &'static str,
     /// How many members it has.
     pub members: usize,
@@ -71,35 +70,35 @@ pub struct GroupLag {
     pub uncommitted: Vec<(Arc<str>, PartitionIndex)>,
 }
 
-/// What the records of a shard say: what a shard that replays them has too.
+/// A shard's persistent state, which replaying its records reproduces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot(pub BTreeMap<GroupId, GroupSnapshot>);
 
-/// What the records of one group say.
+/// The persistent state of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupSnapshot {
-    /// Of a classic group: its last finished generation, or that it became empty.
+    /// A classic group's last record: a completed generation, or the empty group.
     pub group: Option<Arc<GroupMetadata>>,
-    /// Of a consumer group: everything.
+    /// All records of a consumer group.
     pub consumer: Option<ConsumerRecords>,
-    /// Its offsets.
+    /// The committed offsets.
     pub offsets: BTreeMap<(Arc<str>, PartitionIndex), OffsetValue>,
-    /// Those that wait for the end of a transaction, by partition.
+    /// The pending transactional offsets, ordered by partition.
     pub waiting: Vec<WaitingOffset>,
 }
 
-/// An offset that was committed in a transaction, which has not ended.
+/// An offset that was committed in a transaction that is still open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WaitingOffset {
-    /// In which topic.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// In which partition of it.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// Whose transaction it is.
+    /// The transaction's producer.
     pub producer: ProducerId,
-    /// Where its record is.
+    /// The log offset of the record.
     pub at: Offset,
-    /// What it says; `None` where a later record counts already, however the transaction ends.
+    /// The pending value. `None` if a later record supersedes it, however the transaction ends.
     pub value: Option<OffsetValue>,
 }
 
@@ -170,7 +169,7 @@ impl GroupShard {
         }
     }
 
-    /// What would be there after a replay of everything that was returned for appending.
+    /// Returns the state that replaying all records produced so far would rebuild.
     pub fn snapshot(&self) -> Snapshot {
         let groups = self.groups.iter().filter_map(|(id, entry)| {
             let (group, consumer) = match &entry.group {

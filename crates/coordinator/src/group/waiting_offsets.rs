@@ -1,4 +1,4 @@
-//! The offsets of one group that were committed in transactions which have not ended yet.
+//! A group's pending offsets, which were committed in transactions that are still open.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,17 +9,17 @@ use super::{
     views::WaitingOffset,
 };
 
-/// Offsets that wait for the end of a transaction, by topic and partition.
+/// Pending transactional offsets, by topic and partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct WaitingOffsets(BTreeMap<Arc<str>, BTreeMap<PartitionIndex, Vec<Waiting>>>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Waiting {
     producer: ProducerId,
-    /// Where its record is: of two that are committed the later record counts, as compaction has it, whichever
-    /// transaction ends first.
+    /// The log offset of the record. If two transactions commit, the later record wins regardless of which transaction
+    /// ends first, as it does in compaction.
     at: Offset,
-    /// `None` where a later record counts already. The partition stays unstable until the transaction has ended.
+    /// `None` if a later record supersedes this one. The partition stays unstable until the transaction ends.
     value: Option<OffsetValue>,
 }
 
@@ -28,19 +28,19 @@ impl WaitingOffsets {
         self.0.is_empty()
     }
 
-    /// Whether the next offset of a partition is undecided.
+    /// Whether a partition has a pending offset.
     pub(super) fn has(&self, topic: &str, partition: PartitionIndex) -> bool {
         let partitions = self.0.get(topic);
         partitions.is_some_and(|partitions| partitions.contains_key(&partition))
     }
 
-    /// The partitions with undecided offsets, in order.
+    /// Iterates over the partitions with pending offsets, in order.
     pub(super) fn partitions(&self) -> impl Iterator<Item = (&Arc<str>, PartitionIndex)> {
         let topics = self.0.iter();
         topics.flat_map(|(topic, partitions)| partitions.keys().map(move |&index| (topic, index)))
     }
 
-    /// Everything, by partition.
+    /// Returns all pending offsets, ordered by partition.
     pub(super) fn snapshot(&self) -> Vec<WaitingOffset> {
         let mut all = Vec::new();
         for (topic, partitions) in &self.0 {
@@ -57,8 +57,7 @@ impl WaitingOffsets {
         all
     }
 
-    /// Keeps what a producer has committed in its transaction, in place of what it committed there before. Whether it
-    /// is its first there.
+    /// Stores a producer's pending offset, replacing its earlier one for the partition. Returns true if there was none.
     pub(super) fn add(
         &mut self,
         key: &OffsetKey,
@@ -81,8 +80,8 @@ impl WaitingOffsets {
         }
     }
 
-    /// Takes out what a producer's transaction has left in a partition, now that it has ended. Returns the offset that
-    /// counts from now on, where it changes.
+    /// Removes a producer's pending offset for a partition when its transaction ends. Returns the new committed offset,
+    /// if it changes.
     pub(super) fn end(
         &mut self,
         key: &OffsetKey,
@@ -102,7 +101,7 @@ impl WaitingOffsets {
         value
     }
 
-    /// An offset was committed outside of transactions: what waits is older.
+    /// Marks a partition's pending offsets as superseded by a non-transactional commit.
     pub(super) fn outdate_all(&mut self, key: &OffsetKey) {
         self.outdate(key, |_| true);
     }
@@ -119,7 +118,7 @@ impl WaitingOffsets {
         }
     }
 
-    /// Drops everything that waits in a partition.
+    /// Drops all pending offsets of a partition.
     pub(super) fn forget(&mut self, key: &OffsetKey) {
         if let Some(partitions) = self.0.get_mut(&key.topic) {
             partitions.remove(&key.partition);

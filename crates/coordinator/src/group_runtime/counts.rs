@@ -1,11 +1,11 @@
-//! What group coordinators count: rebalances, commits and records.
+//! The group coordinator's counters for rebalances, commits and records.
 
 use crate::group::records::new_targets;
 use crate::group::{GroupKind, GroupReply};
 use crate::metric_names;
 use crate::runtime::CoordinatorRecord;
 
-/// Counts what was appended.
+/// Counts appended records and new target assignments.
 pub(super) fn appended(records: &[CoordinatorRecord]) {
     metrics::counter!(metric_names::GROUP_RECORDS).increment(records.len() as u64);
     let targets = new_targets(records);
@@ -14,10 +14,10 @@ pub(super) fn appended(records: &[CoordinatorRecord]) {
     }
 }
 
-/// Counts what a reply says has happened.
+/// Counts the rebalance or the offset commits that a response reports.
 pub(super) fn answered(reply: &GroupReply) {
     match reply {
-        // The leader of a new generation is the one who is told of all members.
+        // Only the leader of a new generation receives the member list.
         GroupReply::Join(joined) if !joined.members.is_empty() && !joined.skip_assignment => {
             rebalanced(GroupKind::Classic, 1);
         }

@@ -1,4 +1,4 @@
-//! Groups on the runtime: which part of the cluster and of the settings their shards are told, and what is counted.
+//! Connects the group state machine to the runtime: supplies metadata and configuration, and reports metrics.
 
 mod counts;
 mod settings;
@@ -18,30 +18,30 @@ use crate::group::{
 use crate::metric_names;
 use crate::runtime::{CoordinatorRecord, LogRecord, Now, ReplyToken, Shard, Surroundings, TransactionWriter};
 
-/// A request about groups, and who asks.
+/// A group request and its caller.
 #[derive(Clone, Debug)]
 pub struct GroupCall {
-    /// Who.
+    /// The client that sent the request.
     pub caller: Caller,
-    /// What.
+    /// The request.
     pub request: GroupRequest,
 }
 
-/// What groups know of the cluster.
+/// The configuration and cluster metadata that group shards need.
 #[derive(Clone, Debug, Default)]
 pub struct GroupContext {
-    /// What is set for them.
+    /// The group configuration.
     pub config: GroupConfig,
     /// The topics.
     pub topics: Arc<TopicsView>,
 }
 
-/// Follows what groups know of the cluster.
+/// Keeps the [`GroupContext`] up to date with the cluster metadata.
 #[derive(Debug)]
 pub struct GroupSurroundings(watch::Sender<GroupContext>);
 
 impl GroupSurroundings {
-    /// Begins with the node's own settings, and without topics.
+    /// Starts with the node's own configuration and no topics.
     pub fn new(config: GroupConfig) -> Self {
         Self(watch::Sender::new(GroupContext {
             config,

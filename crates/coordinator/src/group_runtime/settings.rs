@@ -1,5 +1,5 @@
-//! What is set for groups: by the node's own settings, and for single groups by the cluster's configuration,
-//! which changes while shards run.
+//! Keeps the group configuration up to date. It consists of the node's own settings and dynamic per-group overrides
+//! from the cluster metadata.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use metadata::{ClusterImage, ConfigResource};
 
 use crate::group::{ConsumerOverrides, GroupConfig, GroupId};
 
-/// Goes on to a newer image; `delta` lies between it and the one that was followed last. Whether anything differs.
+/// Updates the configuration from a newer image. `delta` is the difference from the previous image. Returns whether the
+/// configuration changed.
 pub(super) fn follow(config: &mut GroupConfig, newer: &ClusterImage, delta: &ImageDelta) -> bool {
     let mut changed = delta.changed_configs.iter();
     if !changed.any(|resource| matches!(resource, ConfigResource::Group(_))) {
@@ -22,7 +23,7 @@ pub(super) fn follow(config: &mut GroupConfig, newer: &ClusterImage, delta: &Ima
     differs
 }
 
-/// What is set for single groups.
+/// Collects the per-group overrides.
 fn overrides(image: &ClusterImage) -> BTreeMap<GroupId, ConsumerOverrides> {
     let groups = image.configs.iter().filter_map(|(resource, _)| match resource {
         ConfigResource::Group(group) => Some(group),

@@ -1,6 +1,5 @@
-//! The topics as groups see them, made from cluster images: one view for all shards, and a later one only
-//! where a topic, its partitions or the racks of its replicas have changed. Leaders and in-sync sets change
-//! all the time and concern no group.
+//! Builds the groups' view of the topics from cluster images. All shards share one view, which is replaced only when a
+//! topic, its partitions or its replicas' racks change. Leader and ISR changes are frequent and do not affect groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,8 +10,7 @@ use protocol::{BrokerId, TopicId};
 
 use crate::group::{TopicView, TopicsView};
 
-/// Goes on from the image that was followed last to a newer one; `delta` lies between them. The view, where groups
-/// would see a difference.
+/// Updates the view from `older` to `newer`, whose difference is `delta`. Returns `None` if the view is unchanged.
 pub(super) fn follow(
     latest: &TopicsView,
     older: &ClusterImage,
@@ -39,7 +37,7 @@ pub(super) fn follow(
     differs.then_some(view)
 }
 
-/// Topics that a group may see otherwise now.
+/// Returns the topics whose view may have changed.
 fn changed_topics(older: &ClusterImage, newer: &ClusterImage, delta: &ImageDelta) -> BTreeSet<TopicId> {
     let rack = |image: &ClusterImage, id: &BrokerId| -> Option<String> {
         image.brokers.get(id).and_then(|broker| broker.rack.clone())
@@ -118,7 +116,7 @@ mod tests {
         ]
     }
 
-    /// Follows from one image to the next; whether shards are told of it.
+    /// Updates the view from one image to the next. Returns whether shards would be notified.
     fn follow(view: &mut TopicsView, older: &ClusterImage, newer: &ClusterImage) -> bool {
         let changed = super::follow(view, older, newer, &ImageDelta::between(older, newer));
         let differs = changed.is_some();
@@ -154,7 +152,7 @@ mod tests {
         assert!(follow(&mut view, &another_leader, &moved));
         assert_eq!(racks(&view, "t"), ["a", "c"]);
 
-        // Deleted and created again: another topic under the name.
+        // The topic is deleted and recreated with the same name.
         let again = with(&[topic(2, "t", &[1], 1)]);
         assert!(follow(&mut view, &moved, &again));
         assert_eq!(racks(&view, "t"), ["a"]);

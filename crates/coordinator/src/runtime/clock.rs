@@ -8,27 +8,27 @@ use tokio::time::Instant;
 
 use super::shard::Now;
 
-/// Tells a coordinator the date.
+/// The source of wall-clock time for a coordinator.
 pub trait Dates: Debug + Send + Sync {
-    /// Milliseconds since 1970 for what is written, by which it will expire.
+    /// Returns the timestamp for new records, in milliseconds since 1970. Their expiry is measured from it.
     fn stamp_ms(&self) -> i64;
-    /// Milliseconds since 1970 by which state may expire; `None`: not known.
+    /// Returns the time to use for expiry, in milliseconds since 1970, or `None` if it is unknown.
     fn deletion_ms(&self) -> Option<i64>;
 }
 
-/// Counts from one fixed moment, and can be stopped: while nothing can be written, members are told to come
-/// again, and that time must not count against them. A copy goes on by itself.
+/// A monotonic clock that can be paused. While the log is not writable, members are told to retry, and that time must
+/// not count towards their timeouts. A clone runs independently.
 #[derive(Clone, Debug)]
 pub(super) struct Clock {
-    /// When it showed zero, or would have, had it never been stopped.
+    /// The instant at which the clock read zero, shifted by the time spent paused.
     began: Instant,
     stopped: Option<Instant>,
-    /// What tells the date.
+    /// The source of wall-clock time.
     dates: Arc<dyn Dates>,
 }
 
 impl Clock {
-    /// A clock whose monotonic time begins now.
+    /// Creates a clock whose monotonic time starts now.
     pub(super) fn start(dates: Arc<dyn Dates>) -> Self {
         Self {
             began: Instant::now(),
@@ -37,19 +37,19 @@ impl Clock {
         }
     }
 
-    /// Stops its monotonic time; nothing where that is stopped already.
+    /// Pauses the monotonic time. Does nothing if it is already paused.
     pub(super) fn stop(&mut self) {
         self.stopped.get_or_insert_with(Instant::now);
     }
 
-    /// Lets it go on from where it was stopped.
+    /// Resumes the monotonic time from where it was paused.
     pub(super) fn go_on(&mut self) {
         if let Some(stopped) = self.stopped.take() {
             self.began += stopped.elapsed();
         }
     }
 
-    /// The time.
+    /// Returns the current time.
     pub(super) fn now(&self) -> Now {
         let moment = self.stopped.unwrap_or_else(Instant::now);
         let shows = moment.saturating_duration_since(self.began);
@@ -60,10 +60,10 @@ impl Clock {
         }
     }
 
-    /// When the monotonic clock will show `instant_ms`, if it is not stopped before; a moment beyond all plans
-    /// for one beyond its range.
+    /// Returns the instant at which the clock will read `instant_ms`, unless it is paused first. Returns a far-future
+    /// instant on overflow.
     pub(super) fn at(&self, instant_ms: u64) -> Instant {
-        /// A year: nothing waits that long without being looked at again.
+        /// One year. Every timer is re-evaluated sooner than that.
         const FAR: Duration = Duration::from_secs(365 * 24 * 3600);
         self.began
             .checked_add(Duration::from_millis(instant_ms))
@@ -75,7 +75,7 @@ impl Clock {
 pub(super) mod tests {
     use super::*;
 
-    /// A machine without a date.
+    /// A wall clock that does not know the time.
     #[derive(Debug)]
     pub(in super::super) struct Unset;
 

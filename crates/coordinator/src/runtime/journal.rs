@@ -1,5 +1,5 @@
-//! Writes what a shard decided: the records of a round become one batch of the partition's log, or several
-//! where that would be too large. What belongs together is not cut in two.
+//! Appends a shard's records to its partition. The records of a round form one batch, or several if one would be too
+//! large. The records of one event stay in one batch if they fit.
 
 use std::ops::Range;
 
@@ -10,16 +10,15 @@ use replication::{Acks, AppendRefused, AppendTicket, EndTransaction, Origin, Par
 
 use super::{CoordinatorRecord, Outcome, TransactionWriter};
 
-/// The largest batch, uncompressed: what no topic's `max.message.bytes` is below by default, with room for
-/// the header. A single event may have more records than that, and is spread over several batches then: each
-/// record of a commit, of a group's deletion or of an expiry stands for itself, and a heartbeat of the KIP-848
-/// protocol goes on from wherever the last one came to. What changes a group's protocol comes first in its
-/// event and is refused where it is too large for a batch.
+/// The maximum uncompressed batch size. With the header, it stays below the default `max.message.bytes`. An event with
+/// more records than this spans several batches. That is safe because the records of a commit, a group deletion or an
+/// expiry are independent, and a KIP-848 heartbeat resumes from any partial state. The records of a protocol migration
+/// come first in their event, and the migration is rejected if they exceed one batch.
 const BATCH_BYTES: usize = 1_000_000;
 
-/// Appends the records of `outcome` (at least one) stamped with `timestamp_ms` (since 1970), as the leader of
-/// `epoch` and for acks=all: as one batch where they fit. Returns the offset after the last of them once all
-/// are in the leader's log: they are committed when the high watermark has reached that.
+/// Appends the records of `outcome` (at least one) with acks=all, as the leader in `epoch`, in one batch if they fit.
+/// `timestamp_ms` is in milliseconds since 1970. Returns the offset after the last record once all are in the leader's
+/// log. They are committed when the high watermark reaches that offset.
 pub(super) async fn append<R, O>(
     partition: &Partition,
     epoch: LeaderEpoch,
@@ -33,8 +32,8 @@ pub(super) async fn append<R, O>(
     append_batch(partition, epoch, timestamp_ms, &outcome.records[last]).await
 }
 
-/// Which records go into which batch, that of the last one apart. Each batch has one record at least, which
-/// the shard has checked to fit; an event that does not fit what is left of a batch begins the next.
+/// Splits the records into batches, and returns the last batch separately. Each batch has at least one record, whose
+/// size the shard has checked. An event that does not fit in the rest of a batch starts a new one.
 fn batches<R, O>(outcome: &Outcome<R, O>) -> (Vec<Range<usize>>, Range<usize>) {
     let records = &outcome.records;
     let mut full = Vec::new();
@@ -58,7 +57,7 @@ fn batches<R, O>(outcome: &Outcome<R, O>) -> (Vec<Range<usize>>, Range<usize>) {
     (full, begin..records.len())
 }
 
-/// The attribute of a batch that belongs to a transaction.
+/// The batch attribute bit for transactional batches.
 const TRANSACTIONAL: i16 = 0x10;
 
 async fn append_batch(
@@ -77,7 +76,8 @@ async fn append_batch(
     Ok(Offset(appended.base_offset.0 + records.len() as i64))
 }
 
-/// Queues the records of one request (at least one, and no more than fit a batch) as part of a producer's transaction.
+/// Queues the records of one request as part of a producer's transaction. There must be at least one record, and all
+/// must fit in one batch.
 pub(super) fn append_in_transaction(
     partition: &Partition,
     epoch: LeaderEpoch,
@@ -91,7 +91,7 @@ pub(super) fn append_in_transaction(
         max_timestamp: timestamp_ms,
         producer_id: writer.producer_id.0,
         producer_epoch: writer.epoch.0,
-        // Of each such batch, as in Kafka: the producer's own sequence counts what it writes itself.
+        // Always 0, as in Kafka. The producer's sequence numbers only count the batches that it writes itself.
         base_sequence: 0,
         ..BatchBuilder::default()
     };
@@ -99,7 +99,7 @@ pub(super) fn append_in_transaction(
     partition.append_from(Origin::Coordinator(writer.permit), append)
 }
 
-/// Queues the marker that ends a transaction. It is of this leadership, as all that the shard knows.
+/// Queues a transaction marker. Like all of the shard's appends, it is valid only in this leader epoch.
 pub(super) fn append_marker(partition: &Partition, epoch: LeaderEpoch, end: &EndTransaction) -> AppendTicket {
     let marker = end
         .marker
@@ -124,11 +124,11 @@ fn batch(builder: BatchBuilder, records: &[CoordinatorRecord]) -> Bytes {
     builder.build_records(&pairs).into()
 }
 
-/// What a member is told whose request could not be written, as Kafka translates it.
+/// Maps an append error to the error code for the client, as Kafka does.
 pub(super) fn code_of(refused: AppendRefused) -> ErrorCode {
     match refused.code() {
-        // The transaction has ended while its coordinator was asked, such as for its time. INVALID_TXN_STATE is fatal for
-        // clients; this one they abort, and go on.
+        // The transaction ended while it was being verified, for example by timing out. Clients treat INVALID_TXN_STATE
+        // as fatal, but abort and continue after TRANSACTION_ABORTABLE.
         ErrorCode::InvalidTxnState => ErrorCode::TransactionAbortable,
         code @ (ErrorCode::InvalidProducerEpoch | ErrorCode::ConcurrentTransactions) => code,
         ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError | ErrorCode::FencedLeaderEpoch => {
@@ -142,7 +142,7 @@ pub(super) fn code_of(refused: AppendRefused) -> ErrorCode {
 mod tests {
     use super::*;
 
-    /// What events leave behind whose records have values of these sizes.
+    /// Builds the outcome of events whose records have values of these sizes.
     fn outcome(events: &[&[usize]]) -> Outcome<()> {
         let record = |bytes: &usize| CoordinatorRecord {
             key: Bytes::from_static(b"k"),
@@ -158,7 +158,7 @@ mod tests {
         round
     }
 
-    /// Where batches end.
+    /// Returns the end index of each batch.
     fn ends(events: &[&[usize]]) -> Vec<usize> {
         let outcome = outcome(events);
         let (mut all, last) = batches(&outcome);
@@ -184,13 +184,13 @@ mod tests {
 
     #[test]
     fn what_follows_from_one_event_is_not_cut_in_two_where_it_fits_a_batch() {
-        // As much as fits, whatever it is of.
+        // Events share a batch as long as they fit.
         assert_eq!(ends(&[&[100], &[200, 300], &[], &[400]]), [4]);
-        // The second event would begin in the first one's batch.
+        // The second event starts a new batch instead of being split.
         assert_eq!(ends(&[&[600_000], &[300_000, 300_000, 300_000]]), [1, 4]);
         assert_eq!(ends(&[&[600_000], &[], &[300_000, 300_000], &[300_000]]), [1, 4]);
-        // One that is larger than any batch begins one, so that its first records stay together; what
-        // comes after it may share its last.
+        // An event larger than a batch starts a new batch, so that its first records stay together. The next event may
+        // share its last batch.
         assert_eq!(
             ends(&[&[600_000], &[300_000, 300_000, 600_000], &[100, 100]]),
             [1, 3, 6]

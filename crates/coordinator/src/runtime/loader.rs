@@ -1,4 +1,4 @@
-//! Reads a partition of an internal topic into a shard.
+//! Loads a shard by replaying a partition of an internal topic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,62 +12,62 @@ use tokio::sync::Notify;
 use super::clock::Clock;
 use super::shard::{LogRecord, Shard};
 
-/// Bytes read at a time; a larger batch is read whole.
+/// The number of bytes per read. A larger batch is read whole.
 const READ_BYTES: usize = 4 << 20;
-/// How long to wait until what is in the log is committed, before it is told that it is not.
+/// How long to wait for the existing log to be committed before the load fails.
 const SETTLE_MAX: Duration = Duration::from_secs(30);
-/// How often in a row a batch is read that could not be read: a log remembers few positions, and others read
-/// as well. Then it is passed over.
+/// The number of consecutive attempts to read a damaged batch before it is skipped. Retries are needed because the log
+/// remembers only a few damaged positions, and other readers use it too.
 const TRIES: u32 = 16;
-/// How long to wait before a batch is read again.
+/// The delay before a read is retried.
 const AGAIN_AFTER: Duration = Duration::from_millis(10);
 
-/// Why a shard was not loaded.
+/// Why loading a shard failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LoadError {
-    /// This broker does not lead the partition in the epoch any more.
+    /// This broker no longer leads the partition in this epoch.
     #[error("this broker does not lead the partition any more")]
     Lost,
     /// The log cannot be read now.
     #[error("the log cannot be read: {0}")]
     Read(#[from] ReadRefused),
-    /// What earlier leaders have written is not committed.
+    /// Records from earlier leaders were not committed in time.
     #[error("the log ends at {end}, and is committed up to {high_watermark}")]
     Unsettled {
-        /// The log's end when the load began.
+        /// The log end offset.
         end: Offset,
         /// The high watermark.
         high_watermark: Offset,
     },
-    /// Batches that were read, with their checksums verified, cannot be told apart.
+    /// The data passed its checksums but cannot be split into batches.
     #[error("batches after offset {after} cannot be told apart: {error}")]
     Batches {
-        /// The offset before which all is known.
+        /// The offset up to which the log was replayed.
         after: Offset,
-        /// What is wrong.
+        /// The cause.
         error: BatchError,
     },
-    /// Replaying ended in a panic.
+    /// The replay panicked.
     #[error("replaying failed: {0}")]
     Panicked(#[from] tokio::task::JoinError),
 }
 
-/// A shard, and what it was made of.
+/// A loaded shard, with statistics about the load.
 pub(super) struct Loaded<S> {
     pub(super) shard: S,
     /// The offset after the last record; everything below is committed.
     pub(super) end: Offset,
-    /// Records that were replayed.
+    /// The number of replayed records.
     pub(super) records: u64,
-    /// Records and batches that could not be, and were reported and skipped.
+    /// The number of unreadable records and batches that were logged and skipped.
     pub(super) skipped: u64,
 }
 
-/// Loads everything that the log has now, once all of it is committed: what an earlier leader appended
-/// and did not see committed is either committed by this one or gone.
+/// Waits until the current log is committed, and then replays it. Records that an earlier leader appended but did not
+/// commit have then either been committed by this leader or been truncated.
 ///
-/// What is damaged is reported with its offset and skipped, and nothing else is: a shard is either whole but
-/// for that, or an error. Where another replica may have what is damaged here, nothing is skipped.
+/// Only damaged data is skipped, and it is logged with its offset. Any other failure fails the load. Damaged data is
+/// not skipped if another replica may have an intact copy.
 pub(super) async fn load<S: Shard>(
     partition: &Arc<Partition>,
     epoch: LeaderEpoch,
@@ -100,7 +100,7 @@ pub(super) async fn load<S: Shard>(
         };
         let batches = match partition.read(read).await {
             Ok(read) if !read.records.is_empty() => read.records,
-            // Damaged; or nothing before the end, where batches are.
+            // The data is corrupt, or the read returned nothing although batches exist before the end.
             Ok(_) | Err(ReadRefused::Corrupt) => {
                 let next = behind_damage(partition, tries.asked(from)).await?;
                 tries.found(from, next);
@@ -118,7 +118,7 @@ pub(super) async fn load<S: Shard>(
                 continue;
             }
             Err(ReadRefused::Role(_)) => return Err(LoadError::Lost),
-            // The log start has moved on, as DeleteRecords or a cleaner moves it.
+            // DeleteRecords or the log cleaner has advanced the log start offset.
             Err(ReadRefused::OutOfRange { log_start, .. }) if log_start > from => {
                 from = log_start;
                 tokio::task::yield_now().await;
@@ -143,20 +143,20 @@ pub(super) async fn load<S: Shard>(
     Ok(loaded)
 }
 
-/// How often in a row what was found could not be read. Whatever is found, a load comes to an end: it tries
-/// no more than so often before it moves on.
+/// The number of consecutive failed reads. It guarantees that a load terminates, because the load moves on after a
+/// fixed number of attempts.
 #[derive(Debug, Default)]
 struct Tries(u32);
 
 impl Tries {
-    /// From where on to look for a whole batch, where `from` could not be read.
+    /// Returns the offset from which to search for an intact batch after a read at `from` failed.
     fn asked(&self, from: Offset) -> Offset {
         if self.0 < TRIES { from } else { from.next() }
     }
 
-    /// It was found at `next`, which is not before what was asked for.
+    /// Records that the search found a batch at `next`, which is not below the offset searched from.
     fn found(&mut self, from: Offset, next: Offset) {
-        // The offset after one that was given up may be of the same batch.
+        // The offset after a skipped one may belong to the same batch.
         if next > self.asked(from) {
             self.0 = 0;
         } else {
@@ -183,7 +183,7 @@ fn unsettled(partition: &Partition) -> LoadError {
     }
 }
 
-/// The log's end, once the high watermark has reached it.
+/// Waits until the high watermark reaches the current log end offset, and returns that offset.
 async fn settled_end(partition: &Partition, epoch: LeaderEpoch, moved: &Notify) -> Result<Offset, LoadError> {
     let mut end = None;
     loop {
@@ -267,7 +267,7 @@ impl<S: Shard> Loaded<S> {
     }
 }
 
-/// Why the records of a batch, or what is left of them, cannot be read.
+/// Why a batch's records, or its remaining records, cannot be read.
 #[derive(Debug, thiserror::Error)]
 enum BatchUnreadable {
     #[error(transparent)]

@@ -1,10 +1,11 @@
-//! Runs pure cores over the partitions of an internal topic: one task for each that this broker leads.
+//! Runs pure state machines on the partitions of an internal topic, with one task for each partition that this broker
+//! leads.
 //!
-//! **Owns** the life of the shards: loading them from the log when this broker becomes the leader, queues and rounds,
-//! the order of answers, orders and commits, timers.
+//! **Owns** the shards' lifecycle: loading them when this broker becomes the leader, their queues, rounds and timers,
+//! and the ordering of responses, commands and commits.
 //!
-//! **Never** decides anything, and never lets out of a shard what the high watermark has not reached, unless the shard
-//! says that it may.
+//! **Never** makes protocol decisions. It never releases a response or command before the high watermark has reached
+//! the records that it depends on, unless the shard allows that.
 
 mod clock;
 mod journal;

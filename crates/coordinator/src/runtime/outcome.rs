@@ -1,10 +1,10 @@
-//! What a pure core leaves behind after an event: records, answers, and orders to others.
+//! The output of a state machine for one event: records, responses and commands.
 
 use std::convert::Infallible;
 
 use bytes::Bytes;
 
-/// A record as it goes into the partition.
+/// A record to append to the coordinator's partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CoordinatorRecord {
     /// The key: compaction keeps the last record of each.
@@ -14,71 +14,69 @@ pub struct CoordinatorRecord {
 }
 
 impl CoordinatorRecord {
-    /// Key and value together, in bytes.
+    /// Returns the size of the key and value, in bytes.
     pub fn size(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
     }
 
-    /// What it takes of a batch at most, in bytes: key, value and what frames them.
+    /// Returns the record's maximum size in a batch, including framing, in bytes.
     pub fn framed_size(&self) -> usize {
         self.size() + Self::FRAMING
     }
 
-    /// What a record's framing takes at most besides key and value, in bytes: lengths and differences of
-    /// variable size, attributes, and that there are no headers.
+    /// The maximum size of a record's framing, in bytes: varint lengths and deltas, attributes and the header count.
     const FRAMING: usize = 32;
 }
 
-/// Names one request until it is answered. It comes in with the request and goes out with its
-/// answer; every token is given back exactly once.
+/// Correlates a request with its response. Every token that is passed in with a request is returned exactly once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplyToken(pub u64);
 
-/// When an answer or an order may leave.
+/// When a response or a command may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Barrier {
-    /// At once: it tells nothing that a failover could take back.
+    /// Immediately, because it reveals nothing that a failover could undo.
     Now,
-    /// Once everything that this shard had returned for appending, up to and including the records
-    /// of this [`Outcome`], is below the high watermark.
+    /// Once all records that the shard has produced so far, including those of this [`Outcome`], are below the high
+    /// watermark.
     Committed,
 }
 
-/// An answer to one request.
+/// The response to one request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer<R> {
-    /// Which request.
+    /// The request's token.
     pub token: ReplyToken,
-    /// What to say.
+    /// The response body.
     pub reply: R,
-    /// When to say it.
+    /// When the response may be sent.
     pub after: Barrier,
 }
 
-/// Something that others are to do, such as writing a marker. What came of it comes back as a request.
+/// A command for another component, such as writing transaction markers. Its result comes back as a request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Order<O> {
-    /// What.
+    /// The command.
     pub order: O,
-    /// When.
+    /// When the command may be sent.
     pub after: Barrier,
 }
 
-/// What an event led to.
+/// The records, responses and commands that an event produced.
 ///
-/// The records are to be appended in their order. Those of one event go into one batch where they fit one; an event
-/// with more than that is spread over several.
+/// The records must be appended in order. The records of one event go into one batch if they fit, and span several
+/// batches otherwise.
 #[derive(Clone, Debug)]
 #[must_use = "records are lost, and clients wait for ever"]
 pub struct Outcome<R, O = Infallible> {
-    /// To be appended to the partition, in this order, after those of earlier outcomes.
+    /// The records to append, in this order, after those of earlier outcomes.
     pub records: Vec<CoordinatorRecord>,
-    /// Where in [`records`](Self::records) those of another event begin, in ascending order. What follows
-    /// from one event belongs together: it goes into one batch wherever it fits one.
+    /// The indexes in [`records`](Self::records) at which a new event starts, in ascending order. They keep the records
+    /// of one event in one batch if they fit.
     pub events: Vec<usize>,
-    /// Answers to this request and to earlier ones that waited.
+    /// The responses to this request and to earlier parked requests.
     pub replies: Vec<Answer<R>>,
-    /// Orders to others.
+    /// The commands for other components.
     pub orders: Vec<Order<O>>,
 }
 
@@ -94,12 +92,12 @@ impl<R, O> Default for Outcome<R, O> {
 }
 
 impl<R, O> Outcome<R, O> {
-    /// Has what is recorded from here on follow from another event than what was before.
+    /// Marks the start of a new event's records.
     pub fn begin_event(&mut self) {
         self.events.push(self.records.len());
     }
 
-    /// Adds what came out of a later event, or of several.
+    /// Appends the outcome of one or more later events.
     pub fn append(&mut self, later: Self) {
         self.begin_event();
         let before = self.records.len();

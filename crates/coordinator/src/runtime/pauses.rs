@@ -1,20 +1,20 @@
-//! How long a shard lets things rest that have just failed: its writes, and the reading of its log.
+//! Backoff after a shard fails to append to or load its log.
 //!
-//! An append that fails voids the shard's state, and the whole log is read again. While a disk is full, each
-//! commit that is tried would cost such a load: so after a failure writes are refused for a while, longer
-//! each time, and reads and heartbeats are answered from what is committed.
+//! A failed append invalidates the shard's state, and the whole log is replayed. While a disk is full, every attempted
+//! commit would cause such a reload. After a failure, writes are therefore rejected for a period that grows with each
+//! failure. Reads and heartbeats are still served from the committed state.
 
 use std::time::Duration;
 
 use replication::AppendRefused;
 use tokio::time::Instant;
 
-/// The first pause, and the least.
+/// The initial and minimum backoff.
 const SHORTEST: Duration = Duration::from_millis(100);
-/// No pause is longer: so long after the cause is gone, groups can commit again at the latest.
+/// The maximum backoff. Groups can commit again at most this long after the cause is fixed.
 const LONGEST: Duration = Duration::from_secs(10);
 
-/// Pauses that grow while something fails again and again.
+/// An exponential backoff.
 #[derive(Debug)]
 pub(super) struct Backoff(Duration);
 
@@ -25,19 +25,19 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// How long to wait this time; twice as long the next.
+    /// Returns the current delay and doubles the next one.
     pub(super) fn wait(&mut self) -> Duration {
         let longer = self.0.saturating_mul(2).min(LONGEST);
         std::mem::replace(&mut self.0, longer)
     }
 
-    /// It went well: the next pause is a short one.
+    /// Resets the delay to the minimum after a success.
     pub(super) fn reset(&mut self) {
         *self = Self::default();
     }
 }
 
-/// Whether writes rest.
+/// Pauses writes after a failed append.
 #[derive(Debug, Default)]
 pub(super) struct WritePause {
     backoff: Backoff,
@@ -52,7 +52,7 @@ struct Resting {
 }
 
 impl WritePause {
-    /// An append was refused at `now`. Returns how long writes rest, from the end of the load that follows.
+    /// Starts a pause after an append failed at `now`. Returns its length, which counts from the end of the reload.
     pub(super) fn begin(&mut self, why: AppendRefused, now: Instant) -> Duration {
         let length = self.backoff.wait();
         let until = now + length;
@@ -60,19 +60,19 @@ impl WritePause {
         length
     }
 
-    /// The log was read anew: a pause that is under way begins now, or a long load would eat it up.
+    /// Restarts the current pause after a reload, so that a long load does not use it up.
     pub(super) fn loaded(&mut self, now: Instant) {
         if let Some(resting) = &mut self.resting {
             resting.until = now + resting.length;
         }
     }
 
-    /// An append went through.
+    /// Ends the pause and resets the backoff after a successful append.
     pub(super) fn end(&mut self) {
         *self = Self::default();
     }
 
-    /// Whether an append may be tried; else, why the last one failed.
+    /// Returns the last append's error while writes are paused.
     pub(super) fn check(&self, now: Instant) -> Result<(), AppendRefused> {
         match self.resting {
             Some(resting) if now < resting.until => Err(resting.why),
@@ -94,8 +94,8 @@ mod tests {
         assert_eq!(backoff.wait(), SHORTEST);
     }
 
-    /// A disk that stays full for an hour, with commits all the time and loads that take two seconds each:
-    /// the log is not read for each of the commits.
+    /// A disk stays full for an hour, commits arrive constantly, and each load takes two seconds. The log must not be
+    /// reloaded for every commit.
     #[test]
     fn writes_rest_between_the_loads() {
         let start = Instant::now();

@@ -1,20 +1,20 @@
-//! Which partition of an internal topic keeps a group or a transactional id, and which broker therefore coordinates it.
+//! Maps a group id or transactional id to a partition of an internal topic, and thus to its coordinator.
 
 use metadata::ClusterImage;
 use protocol::features::COORDINATOR_PLACEMENT;
 use protocol::{BrokerId, CONSUMER_OFFSETS, PartitionIndex};
 
-/// How the hash of a key is made positive.
+/// How a key's hash is made non-negative.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hash {
-    /// By its absolute value, 0 where it has none, as every Kafka broker and tool does.
+    /// The absolute value, or 0 for `i32::MIN`, as in all Kafka brokers and tools.
     Absolute,
-    /// Without its sign bit, as clusters do that were born with commit b4c8e7f.
+    /// The hash with its sign bit cleared, as in clusters that were created with commit b4c8e7f.
     WithoutSign,
 }
 
 impl Hash {
-    /// As this cluster has it in `topic`.
+    /// Returns the variant that this cluster uses for `topic`.
     fn of(image: &ClusterImage, topic: &str) -> Self {
         let level = image.features.get(COORDINATOR_PLACEMENT).copied().unwrap_or(0);
         if topic == CONSUMER_OFFSETS && level < 1 {
@@ -38,12 +38,12 @@ pub fn partition_of(key: &str, partitions: usize, hash: Hash) -> Option<Partitio
     Some(PartitionIndex(positive % count))
 }
 
-/// The partition of `topic` that keeps `key`, where the topic is there.
+/// Returns the partition of `topic` that stores `key`, or `None` if the topic does not exist.
 pub fn home_of(image: &ClusterImage, topic: &str, key: &str) -> Option<PartitionIndex> {
     partition_of(key, image.topic(topic)?.partitions.len(), Hash::of(image, topic))
 }
 
-/// The live broker that coordinates `key`; `None` where there is none now.
+/// Returns the unfenced broker that coordinates `key`, or `None` if there is none at the moment.
 pub fn coordinator_of(image: &ClusterImage, topic: &str, key: &str) -> Option<BrokerId> {
     let home = home_of(image, topic, key)?;
     let leader = image.topic(topic)?.partitions.get(&home)?.leader?;

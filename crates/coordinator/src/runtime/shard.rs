@@ -1,4 +1,4 @@
-//! What a pure core has to be for the runtime: a state machine over one partition of an internal topic.
+//! The interface between the runtime and a state machine for one partition of an internal topic.
 
 use std::fmt::{Debug, Display};
 
@@ -11,116 +11,118 @@ use tokio::sync::watch;
 
 use super::{CoordinatorRecord, Outcome, ReplyToken};
 
-/// The time of an event, on every clock.
+/// The time of an event, on each of the coordinator's clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
-    /// A clock that never goes back, in milliseconds since any fixed moment: timers run by it.
+    /// Monotonic time in milliseconds since an arbitrary instant, for timers.
     pub instant_ms: u64,
-    /// Milliseconds since 1970, as records keep them: not behind what most of the cluster's clocks say, or others
-    /// would find new records old.
+    /// The timestamp for records, in milliseconds since 1970. It is not behind the majority of the cluster's clocks, so
+    /// that other nodes do not consider new records old.
     pub wall_ms: i64,
-    /// Milliseconds since 1970 by which state may expire: not ahead of the cluster's clocks. `None`: not known,
-    /// and nothing expires.
+    /// The time to use for expiry, in milliseconds since 1970. It is not ahead of the cluster's clocks. If it is
+    /// `None`, the time is unknown and nothing expires.
     pub deletion_ms: Option<i64>,
 }
 
-/// One record, as the log has it.
+/// A record read from the log.
 #[derive(Clone, Copy, Debug)]
 pub struct LogRecord<'a> {
-    /// Where it is.
+    /// The record's offset.
     pub offset: Offset,
-    /// In whose transaction it was written: it says nothing before that is committed.
+    /// The producer, if the record is part of a transaction. The record takes effect only when that transaction
+    /// commits.
     pub transaction_of: Option<ProducerId>,
-    /// What it is about.
+    /// The key.
     pub key: &'a [u8],
-    /// What it says; `None` is a tombstone.
+    /// The value. `None` is a tombstone.
     pub value: Option<&'a [u8]>,
 }
 
-/// The producer in whose transaction a request writes, and why the partition's log may let it.
+/// The producer in whose transaction a request writes, with its permit to append to the partition.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionWriter {
-    /// Who.
+    /// The producer id.
     pub producer_id: ProducerId,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: ProducerEpoch,
-    /// From [`join_transaction`](replication::Partition::join_transaction), in this leadership.
+    /// The permit from [`join_transaction`](replication::Partition::join_transaction), obtained in this leader epoch.
     pub permit: Permit,
 }
 
-/// The state that one partition of an internal topic keeps, from the first record of its log to the last.
+/// A coordinator's state machine for one partition of an internal topic.
 ///
-/// Its life: [`new`](Self::new), [`replay`](Self::replay) for each record, [`follow`](Self::follow),
-/// [`lead`](Self::lead), [`loaded`](Self::loaded); then events in any order, each with its time. It must change at once, by the same function
-/// that replays, and return the records that say so: when an append fails it is dropped and loaded again, and whatever
-/// waited behind a [`Barrier`](super::Barrier) is taken back.
+/// The runtime calls [`new`](Self::new), [`replay`](Self::replay) for each record, [`follow`](Self::follow),
+/// [`lead`](Self::lead) and [`loaded`](Self::loaded). It then delivers events in any order, each with its time. The
+/// shard must apply each change immediately, through the same function that replays it, and return the corresponding
+/// records. If an append fails, the shard is dropped and reloaded, and everything that was waiting at a
+/// [`Barrier`](super::Barrier) is cancelled.
 ///
-/// Requests with a [`writer`](Self::writer) are the exception: the log may refuse a producer's records while all is well.
-/// They change nothing when they are handled. Their records are replayed once they are in the log.
+/// Requests with a [`writer`](Self::writer) are the exception, because a healthy log may still reject a producer's
+/// records. Handling them must not change the state. Their records are replayed once they are in the log.
 ///
-/// It is called on a worker of the runtime, and must neither block nor read a clock.
+/// The methods run on an async worker thread, and must neither block nor read a clock.
 pub trait Shard: Debug + Send + Sized + 'static {
     /// The internal topic.
     const TOPIC: &'static str;
-    /// What clients ask.
+    /// The request type.
     type Request: Send + 'static;
-    /// What they are answered.
+    /// The response type.
     type Reply: Send + Sync + 'static;
-    /// What others are asked to do.
+    /// The type of the commands that the shard sends to other components.
     type Order: Send + Sync + 'static;
-    /// What it has to know of the cluster and of its settings.
+    /// The cluster metadata and configuration that the shard needs.
     type Context: Clone + Send + Sync + 'static;
     /// Why a record cannot be read.
     type RecordError: Display;
 
-    /// A shard that has read nothing yet.
+    /// Creates an empty shard.
     fn new(context: &Self::Context) -> Self;
-    /// Takes over one record of the log. One that cannot be read changes nothing, and the load goes on.
+    /// Applies one record from the log. An unreadable record must change nothing, and loading continues after it.
     fn replay(&mut self, record: LogRecord<'_>) -> Result<(), Self::RecordError>;
-    /// Takes over that a producer's transaction has ended. Where nothing is written in transactions, that says nothing.
+    /// Applies a transaction marker. Shards without transactional records can ignore it.
     fn transaction_ended(&mut self, _producer: ProducerId, _end: TransactionEnd) {}
-    /// Takes over what has changed around it.
+    /// Applies a change of the context.
     fn follow(&mut self, context: &Self::Context);
-    /// In which epoch this broker leads the partition. What leaves the broker in the shard's name may have to bear it.
+    /// Sets the partition's leader epoch. Requests that are sent on the shard's behalf may need to carry it.
     fn lead(&mut self, _epoch: LeaderEpoch) {}
-    /// Everything is replayed: timers begin to run.
+    /// Finishes loading and starts the timers.
     fn loaded(&mut self, now: Now);
 
-    /// Whether records may follow from a request. Such requests are refused while nothing can be written.
+    /// Whether handling a request may append records. Such requests are rejected while the log is not writable.
     fn may_write(request: &Self::Request) -> bool;
-    /// In whose transaction a request writes, if in any.
+    /// Returns the transactional producer, if the request writes in a transaction.
     fn writer(_request: &Self::Request) -> Option<TransactionWriter> {
         None
     }
-    /// Handles one request. Its answer is in this outcome or in a later one.
+    /// Handles one request. The response is in this outcome or in a later one.
     fn handle(
         &mut self,
         now: Now,
         token: ReplyToken,
         request: Self::Request,
     ) -> Outcome<Self::Reply, Self::Order>;
-    /// When [`tick`](Self::tick) has something to do, on [`Now::instant_ms`]'s clock.
+    /// Returns when [`tick`](Self::tick) must next be called, on the clock of [`Now::instant_ms`].
     fn next_deadline(&self) -> Option<u64>;
-    /// Does what is due.
+    /// Fires all timers that are due.
     fn tick(&mut self, now: Now) -> Outcome<Self::Reply, Self::Order>;
-    /// Topics are gone, and with them what is kept about them.
+    /// Deletes the state that belongs to deleted topics.
     fn topics_deleted(&mut self, now: Now, topics: &[String]) -> Outcome<Self::Reply, Self::Order>;
 
-    /// For metrics: a shard was loaded in so many seconds.
+    /// Records the duration of a load in the metrics.
     fn report_load(seconds: f64);
-    /// For metrics: these records were appended.
+    /// Records appended records in the metrics.
     fn report_appended(records: &[CoordinatorRecord]);
-    /// For metrics: this was answered.
+    /// Records a response in the metrics.
     fn report_answered(reply: &Self::Reply);
 }
 
-/// Keeps what all shards of a topic are told of the cluster in line with its images.
+/// Derives the context for all shards of a topic from the cluster images.
 pub trait Surroundings: Send + 'static {
-    /// What they are told.
+    /// The context that the shards receive.
     type Context;
 
-    /// Where a shard sees the latest; who looks late has missed nothing but what was in between.
+    /// Returns a receiver for the latest context. A slow receiver only misses intermediate values.
     fn subscribe(&self) -> watch::Receiver<Self::Context>;
-    /// Goes on from the image that was followed last to a newer one; `delta` lies between them.
+    /// Updates the context from `older` to `newer`, whose difference is `delta`.
     fn follow(&mut self, older: &ClusterImage, newer: &ClusterImage, delta: &ImageDelta);
 }

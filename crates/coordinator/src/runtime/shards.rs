@@ -1,4 +1,4 @@
-//! The way to the shards that run on this broker.
+//! Routes requests to the shards that run on this broker.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use super::placement;
 use super::shard::Shard;
 use super::task::Job;
 
-/// The way to one running shard.
+/// A handle to one running shard.
 #[derive(Debug)]
 pub(super) struct ShardHandle<S: Shard> {
     pub(super) queue: mpsc::Sender<Job<S>>,
-    /// True while requests are taken.
+    /// Whether the shard is loaded and accepts requests.
     pub(super) serving: Arc<AtomicBool>,
 }
 
@@ -32,7 +32,7 @@ impl<S: Shard> Clone for ShardHandle<S> {
     }
 }
 
-/// The shards of one internal topic that run on this broker. A clone is a handle to the same.
+/// The shards of one internal topic that run on this broker. Clones share the same shards.
 #[derive(Debug)]
 pub struct Shards<S: Shard> {
     pub(super) me: BrokerId,
@@ -52,7 +52,7 @@ impl<S: Shard> Clone for Shards<S> {
 }
 
 impl<S: Shard> Shards<S> {
-    /// None yet, on broker `me`.
+    /// Creates an empty set of shards for broker `me`.
     pub fn none(me: BrokerId) -> Self {
         Self {
             me,
@@ -61,7 +61,7 @@ impl<S: Shard> Shards<S> {
         }
     }
 
-    /// Has a shard begin that never ends loading.
+    /// Adds a shard that never finishes loading.
     #[cfg(test)]
     pub(crate) fn begin_loading(&self, index: PartitionIndex) {
         let (queue, _) = mpsc::channel(1);
@@ -69,8 +69,8 @@ impl<S: Shard> Shards<S> {
         self.running.write().insert(index, ShardHandle { queue, serving });
     }
 
-    /// Has the shard that keeps `key` (a group's id, say) answer a request. The error says where to ask, or that the
-    /// shard is being loaded.
+    /// Sends a request to the shard that stores `key`, such as a group id. The error tells the client that this broker
+    /// is not the coordinator, or that the shard is loading.
     pub async fn ask(
         &self,
         image: &ClusterImage,
@@ -82,8 +82,8 @@ impl<S: Shard> Shards<S> {
         ask(&shard, request).await
     }
 
-    /// Ends a producer's transaction in a partition of the topic: answered once the marker is committed and the shard
-    /// knows, or at the deadline. Errors are those of any partition whose leader is to write a marker.
+    /// Writes a transaction marker to a partition of the topic. Returns once the marker is committed and the shard has
+    /// applied it, or at the deadline. The errors are the same as for a marker in any other partition.
     pub async fn end_transaction(
         &self,
         index: PartitionIndex,
@@ -105,8 +105,8 @@ impl<S: Shard> Shards<S> {
         Ok(())
     }
 
-    /// Has every shard on this broker answer the same question. Those that are being loaded, or have not even begun,
-    /// are among the answers.
+    /// Sends the same request to every shard on this broker. Shards that are loading or have not started yet appear as
+    /// errors in the result.
     pub async fn ask_all(
         &self,
         image: &ClusterImage,
@@ -137,7 +137,7 @@ impl<S: Shard> Shards<S> {
         replies
     }
 
-    /// Looks at every shard that is served here, between two of its rounds.
+    /// Runs `look` on every loaded shard, between two of its rounds.
     pub async fn look_at_all<T: Send + 'static>(
         &self,
         look: impl Fn(&S) -> T + Clone + Send + 'static,
@@ -151,8 +151,8 @@ impl<S: Shard> Shards<S> {
         seen.into_iter().flatten().collect()
     }
 
-    /// Waits until the shards know what `image` changed. Otherwise a request could reach the shard of an earlier leader
-    /// epoch, or commit an offset of a new topic just before those of a deleted topic of that name are removed.
+    /// Waits until the shards have seen the changes in `image`. Otherwise a request could reach the shard of an earlier
+    /// leader epoch, or commit an offset for a recreated topic just before the old topic's offsets are deleted.
     async fn follow(&self, image: &ClusterImage) {
         if *self.followed.borrow() < image.offset {
             let mut followed = self.followed.clone();
@@ -167,7 +167,7 @@ impl<S: Shard> Shards<S> {
         match shard {
             Some(shard) if shard.serving.load(Ordering::Acquire) => Ok(shard),
             Some(_) => Err(ErrorCode::CoordinatorLoadInProgress),
-            // The metadata names this broker, and the task has not begun yet.
+            // The metadata names this broker as the leader, but the shard's task has not started yet.
             None if placement::coordinator_of(image, S::TOPIC, key) == Some(self.me) => {
                 Err(ErrorCode::CoordinatorLoadInProgress)
             }
@@ -180,7 +180,7 @@ async fn ask<S: Shard>(shard: &ShardHandle<S>, request: S::Request) -> Result<S:
     let (reply, answer) = oneshot::channel();
     let request = Box::new(request);
     submit(shard, Job::Request { request, reply })?;
-    // Dropped with the shard: this broker does not lead any more.
+    // The sender was dropped with the shard, so this broker is no longer the leader.
     answer.await.unwrap_or(Err(ErrorCode::NotCoordinator))
 }
 
@@ -190,7 +190,7 @@ async fn look_at<S: Shard, T: Send + 'static>(
 ) -> Result<T, ErrorCode> {
     let (reply, answer) = oneshot::channel();
     let job = Job::Look(Box::new(move |shard| {
-        // Whoever asked may have gone.
+        // The caller may have stopped waiting.
         let _ = reply.send(look(shard));
     }));
     submit(shard, job)?;
@@ -199,7 +199,7 @@ async fn look_at<S: Shard, T: Send + 'static>(
 
 fn submit<S: Shard>(shard: &ShardHandle<S>, job: Job<S>) -> Result<(), ErrorCode> {
     shard.queue.try_send(job).map_err(|error| match error {
-        // Clients take it as a reason to ask again in a moment.
+        // Clients retry this error after a short delay.
         mpsc::error::TrySendError::Full(_) => ErrorCode::CoordinatorLoadInProgress,
         mpsc::error::TrySendError::Closed(_) => ErrorCode::NotCoordinator,
     })

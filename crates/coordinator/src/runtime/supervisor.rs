@@ -1,4 +1,4 @@
-//! Begins and ends shards as the metadata gives and takes leaderships of their topic.
+//! Starts and stops shards as this broker gains and loses leadership of their partitions.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,25 +19,25 @@ use super::shard::{Shard, Surroundings};
 use super::shards::{ShardHandle, Shards};
 use super::task::{Job, Orders, QUEUE, ShardTask};
 
-/// How often it is looked whether a shard has ended by itself.
+/// The interval between checks for shard tasks that have exited.
 const LOOK: Duration = Duration::from_millis(250);
-/// How often it is looked whether replicas lead by now that the metadata has made leaders: that takes
-/// them a moment, in which nobody coordinates what they keep.
+/// The interval between checks for replicas that the metadata has made leaders but that do not lead yet. Their keys
+/// have no coordinator during that short time.
 const LOOK_AT_NEW_LEADERS: Duration = Duration::from_millis(10);
 
-/// What a coordinator stands on.
+/// The dependencies of a coordinator.
 pub struct Parts<S: Shard, C> {
     /// Images of the cluster.
     pub images: watch::Receiver<Arc<ClusterImage>>,
     /// The broker's replicas.
     pub replicas: Arc<ReplicaManager>,
-    /// What shards are told of the cluster and of their settings.
+    /// The source of the shards' cluster metadata and configuration.
     pub surroundings: C,
-    /// How long what a shard writes may take to be committed.
+    /// The timeout for a shard's records to be committed.
     pub commit_timeout: Duration,
     /// The broker's clock.
     pub dates: Arc<dyn Dates>,
-    /// Sees to what shards order of others; called on their tasks, it must not wait.
+    /// Executes the shards' commands. It is called on the shards' tasks and must not block.
     pub orders: Orders<S>,
 }
 
@@ -49,7 +49,7 @@ impl<S: Shard, C> std::fmt::Debug for Parts<S, C> {
     }
 }
 
-/// Coordinates what this broker leads of a topic, until `stop`.
+/// Runs a shard for each partition of the topic that this broker leads, until `stop` is cancelled.
 pub fn start<S, C>(parts: Parts<S, C>, stop: CancellationToken) -> Shards<S>
 where
     S: Shard,
@@ -70,7 +70,7 @@ where
     shards
 }
 
-/// One shard that was begun.
+/// A shard whose task has been started.
 struct Running<S: Shard> {
     tp: TopicPartition,
     epoch: LeaderEpoch,
@@ -99,7 +99,7 @@ where
             let image = Arc::clone(&images.borrow_and_update());
             if !Arc::ptr_eq(&seen, &image) {
                 let delta = ImageDelta::between(&seen, &image);
-                // First: a shard that begins below knows the cluster from its beginning.
+                // Update the context first, so that a shard started below sees the current metadata.
                 self.parts.surroundings.follow(&seen, &image, &delta);
                 self.forget_topics(&seen, &delta);
                 seen = Arc::clone(&image);
@@ -120,8 +120,8 @@ where
         self.running.clear();
     }
 
-    /// Brings the running shards in line with who leads; false while a replica does not lead yet that
-    /// the metadata has made the leader.
+    /// Starts and stops shards to match the partition leadership. Returns false while a replica that the metadata has
+    /// made the leader does not lead yet.
     fn reconcile(&mut self, image: &ClusterImage) -> bool {
         let me = self.shards.me;
         let wanted: HashMap<PartitionIndex, (TopicPartition, LeaderEpoch)> = image
@@ -163,7 +163,7 @@ where
         all_lead
     }
 
-    /// The replica, where it leads in this epoch already.
+    /// Returns the local replica, if it already leads in this epoch.
     fn led(&self, tp: TopicPartition, epoch: LeaderEpoch) -> Option<Arc<Partition>> {
         let partition = self.parts.replicas.partition(tp).ok()?;
         let leading = partition.leading().ok()?;
@@ -205,7 +205,7 @@ where
         self.shards.running.write().insert(tp.partition, handle);
     }
 
-    /// Tells the shards of topics that are gone.
+    /// Notifies the shards of deleted topics.
     fn forget_topics(&self, older: &ClusterImage, delta: &ImageDelta) {
         let gone: Vec<String> = delta
             .removed_topics
@@ -216,7 +216,7 @@ where
             return;
         }
         for shard in self.running.values() {
-            // One that has ended reads what is left of the offsets when it is loaded again.
+            // A shard that has stopped replays the remaining offsets when it is loaded again.
             let told = shard.queue.try_send(Job::TopicsDeleted(gone.clone()));
             if matches!(told, Err(mpsc::error::TrySendError::Full(_))) {
                 tracing::warn!(

@@ -1,4 +1,4 @@
-//! One led partition of an internal topic: loads its shard, then serves it in rounds.
+//! The task for one partition of an internal topic. It loads the shard and then serves requests in rounds.
 //!
 //! ```text
 //!   handlers ──▶ queue ──▶ round: everything that is there ──▶ one batch ──▶ the log
@@ -6,9 +6,9 @@
 //!                             ▼                                               ▼
 //!                          at once                              answers that waited for it
 //! ```
-//! The shard changes its state before the records are committed; the next round is decided while the
-//! batch of the last one is on its way to the followers. A batch that cannot be appended makes that
-//! state void: the shard is dropped and loaded again, and writes rest for a while.
+//! The shard changes its state before the records are committed, so the next round is processed while the previous
+//! batch is being replicated. A failed append invalidates that state: the shard is dropped and reloaded, and writes are
+//! paused for a while.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -29,81 +29,82 @@ use super::pauses::{Backoff, WritePause};
 use super::shard::Shard;
 use super::{Answer, Barrier, CoordinatorRecord, Order, Outcome, ReplyToken};
 
-/// Requests that may wait for a shard; more are told to come again.
+/// The capacity of a shard's queue. Further requests get a retriable error.
 pub(super) const QUEUE: usize = 8192;
-/// Requests that are decided in one round.
+/// The maximum number of requests in one round.
 const ROUND: usize = 512;
-/// Bytes of records from which on a round is closed.
+/// The size of a round's records, in bytes, at which the round is closed.
 const ROUND_BYTES: usize = 512 << 10;
-/// How long a round is decided before it is closed: the target of a group of thousands takes milliseconds, and
-/// each of its members that joins asks for one, while others wait and a worker is held.
+/// The processing time after which a round is closed. The target assignment of a group with thousands of members takes
+/// milliseconds, and every joining member triggers one while other requests wait and a worker thread is busy.
 const ROUND_TIME: Duration = Duration::from_millis(20);
-/// How often it is looked whether a shard can write again whose timers are due.
+/// The interval between checks whether a shard with due timers can write again.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
-/// How a request is answered: with a reply of the shard, or refused.
+/// The channel for a request's response or error.
 pub(super) type Reply<S> = oneshot::Sender<Result<<S as Shard>::Reply, ErrorCode>>;
 
-/// Sees to what shards order of others.
+/// The callback that executes the shards' commands.
 pub(super) type Orders<S> = Arc<dyn Fn(TopicPartition, <S as Shard>::Order) + Send + Sync>;
 
-/// What a shard is asked to do.
+/// An item in a shard's queue.
 pub(super) enum Job<S: Shard> {
     /// A client's request.
     Request {
-        /// What.
+        /// The request.
         request: Box<S::Request>,
-        /// Where the answer goes.
+        /// The channel for the response.
         reply: Reply<S>,
     },
-    /// A producer's transaction ends in the partition.
+    /// A transaction marker to write to the partition.
     EndTransaction {
-        /// How, and who says so.
+        /// The marker, and the producer that it applies to.
         end: EndTransaction,
-        /// Where the marker is told of, once it is in the log and the shard knows. Dropped where that was not tried.
+        /// Receives the result once the marker is in the log and the shard has applied it. It is dropped if the append
+        /// was not attempted.
         marked: oneshot::Sender<Result<AppendTicket, AppendRefused>>,
     },
-    /// Topics are gone, and with them what is kept about them.
+    /// Topics were deleted, and their state must be deleted too.
     TopicsDeleted(Vec<String>),
-    /// A look at the shard between two rounds.
+    /// A read-only inspection of the shard between two rounds.
     Look(Look<S>),
 }
 
-/// Runs between two rounds; must be quick.
+/// A function that inspects a shard between two rounds. It must be fast.
 pub(super) type Look<S> = Box<dyn FnOnce(&S) + Send>;
 
-/// What a task is told at its start.
+/// The task that loads and serves one shard.
 pub(super) struct ShardTask<S: Shard> {
     pub(super) partition: Arc<Partition>,
     pub(super) epoch: LeaderEpoch,
     pub(super) queue: mpsc::Receiver<Job<S>>,
-    /// True while requests are taken; the service refuses them otherwise.
+    /// Whether the shard is loaded and accepts requests. Callers reject requests while it is false.
     pub(super) serving: Arc<AtomicBool>,
-    /// Topics that are gone, until what was kept about them is too.
+    /// Deleted topics whose tombstones have not been written yet.
     pub(super) deleted_topics: Vec<String>,
-    /// Whether writes rest after one that failed.
+    /// The write pause after a failed append.
     pub(super) writes: WritePause,
-    /// What the shard has to know of the cluster and of its settings.
+    /// The cluster metadata and configuration for the shard.
     pub(super) context: watch::Receiver<S::Context>,
     /// The broker's clock.
     pub(super) dates: Arc<dyn Dates>,
-    /// Who sees to orders.
+    /// Executes the shard's commands.
     pub(super) orders: Orders<S>,
-    /// How long what a shard writes may take to be committed.
+    /// The timeout for the shard's records to be committed.
     pub(super) commit_timeout: Duration,
-    /// Cancelled when the metadata names another leader, or the broker ends.
+    /// Cancelled when the metadata names another leader or the broker shuts down.
     pub(super) stop: CancellationToken,
 }
 
-/// Why a shard is not served any more.
+/// Why a shard stopped serving.
 enum End {
-    /// Another broker leads, or this one does in another epoch.
+    /// Leadership moved to another broker or another epoch.
     Lost,
-    /// A batch was not appended.
+    /// An append failed.
     Failed(AppendRefused),
 }
 
-/// Wakes the task when its partition moves.
+/// Wakes the task when its partition's high watermark advances.
 struct Waker(Arc<Notify>);
 
 impl ProgressListener for Waker {
@@ -129,7 +130,7 @@ impl<S: Shard> ShardTask<S> {
         topic = S::TOPIC, partition = %self.index(), epoch = %self.epoch,
         "not coordinating any more"
         );
-        // Whoever still waits finds the queue dropped, and is told that this is not the coordinator.
+        // Dropping the queue fails the remaining requests with NOT_COORDINATOR.
     }
 
     fn index(&self) -> protocol::PartitionIndex {
@@ -186,7 +187,7 @@ impl<S: Shard> ShardTask<S> {
         }
     }
 
-    /// Refuses a request; that topics are gone is kept for the next shard.
+    /// Rejects a request. Topic deletions are kept for the reloaded shard.
     fn turn_away(&mut self, job: Job<S>, why: ErrorCode) {
         match job {
             Job::Request { reply, .. } => refuse::<S>(reply, why),
@@ -196,18 +197,18 @@ impl<S: Shard> ShardTask<S> {
     }
 }
 
-/// A client that has gone is not told.
+/// Rejects a request. It is not an error if the caller has stopped waiting.
 fn refuse<S: Shard>(reply: Reply<S>, why: ErrorCode) {
     let _ = reply.send(Err(why));
 }
 
-/// Takes the first job out if it is of that kind.
+/// Removes and returns the first job if it satisfies the predicate.
 fn pop_if<S: Shard>(jobs: &mut VecDeque<Job<S>>, is: impl FnOnce(&Job<S>) -> bool) -> Option<Job<S>> {
     let first = jobs.front()?;
     if is(first) { jobs.pop_front() } else { None }
 }
 
-/// An answer that waits for the high watermark.
+/// A response that waits for the high watermark.
 struct Waiting<R> {
     until: Offset,
     give_up: Instant,
@@ -215,19 +216,20 @@ struct Waiting<R> {
     reply: R,
 }
 
-/// A loaded shard that serves.
+/// A loaded shard and the state of its request loop.
 struct Round<'a, S: Shard> {
     task: &'a mut ShardTask<S>,
     clock: Clock,
     shard: S,
-    /// The offset after what the shard has appended.
+    /// The offset after the last record that the shard has appended.
     end: Offset,
     next_token: u64,
-    /// Requests that the shard has not answered yet, or whose answers wait.
+    /// The response channels of requests that are parked or waiting for the high watermark.
     asked: HashMap<ReplyToken, Reply<S>>,
-    /// Ordered by offset and time.
+    /// The responses that wait for the high watermark, ordered by offset and deadline.
     waiting: VecDeque<Waiting<S::Reply>>,
-    /// Likewise, and without a time to give up: whoever is to lead next is told by the log.
+    /// The commands that wait for the high watermark. They have no deadline, because the next leader derives them from
+    /// the log.
     ordered: VecDeque<(Offset, S::Order)>,
 }
 
@@ -247,7 +249,7 @@ impl<'a, S: Shard> Round<'a, S> {
 
     async fn serve(mut self, moved: &Notify) -> End {
         let mut received = Vec::with_capacity(ROUND);
-        // What was taken from the queue and is not decided yet.
+        // Jobs that were taken from the queue but have not been processed yet.
         let mut jobs: VecDeque<Job<S>> = VecDeque::with_capacity(ROUND);
         loop {
             if !self.release() {
@@ -263,7 +265,7 @@ impl<'a, S: Shard> Round<'a, S> {
                     self.shard.follow(&context);
                     continue;
                 }
-                // Between two rounds of the same jobs the worker looks after others.
+                // Yield between rounds, so that the worker thread can run other tasks.
                 () = yield_now(), if !jobs.is_empty() => {}
                 count = self.task.queue.recv_many(&mut received, ROUND), if jobs.is_empty() => {
                     if count == 0 {
@@ -289,10 +291,10 @@ impl<'a, S: Shard> Round<'a, S> {
         }
     }
 
-    /// Decides jobs, and what is due by time, until the round is full or the next job is one of a transaction.
+    /// Fires due timers and processes jobs, until the round is full or the next job is transactional.
     fn decide(&mut self, jobs: &mut VecDeque<Job<S>>) -> Decided<S> {
-        // While nothing can be written, nothing is decided that would have to be: the state would run
-        // ahead of a log that cannot follow.
+        // While the log is not writable, process nothing that would produce records. The state would get ahead of the
+        // log.
         let writable = self.writable();
         if writable.is_ok() {
             self.clock.go_on();
@@ -309,7 +311,7 @@ impl<'a, S: Shard> Round<'a, S> {
         {
             decided.add(self.shard.tick(now));
         }
-        // What was committed before goes, what is committed from here on stays: in the order of the jobs.
+        // Apply earlier deletions before the jobs, so that older offsets are deleted and newer commits are kept.
         if writable.is_ok() && !self.task.deleted_topics.is_empty() {
             decided.add(self.shard.topics_deleted(now, &self.task.deleted_topics));
             decided.topics_forgotten = true;
@@ -326,7 +328,7 @@ impl<'a, S: Shard> Round<'a, S> {
                         decided.add(self.shard.topics_deleted(now, &topics));
                         decided.topics_forgotten = true;
                     }
-                    // Until it is written.
+                    // Remember the topics until their tombstones are written.
                     self.task.deleted_topics.extend(topics);
                 }
                 (Job::EndTransaction { .. }, _) => unreachable!("such a job ends the round"),
@@ -349,7 +351,7 @@ impl<'a, S: Shard> Round<'a, S> {
         token
     }
 
-    /// Whether an append can be tried now; else, what a request is refused for.
+    /// Checks whether an append may be attempted now.
     fn writable(&self) -> Result<(), AppendRefused> {
         self.task.writes.check(Instant::now())?;
         self.task.partition.check_produce(Acks::All)
@@ -392,12 +394,13 @@ impl<'a, S: Shard> Round<'a, S> {
 
     fn send(&mut self, token: ReplyToken, reply: Result<S::Reply, ErrorCode>) {
         if let Some(asker) = self.asked.remove(&token) {
-            // A client that has gone is not told.
+            // The caller may have stopped waiting.
             let _ = asker.send(reply);
         }
     }
 
-    /// Sends what the high watermark has reached. False: this broker does not lead any more.
+    /// Sends the responses and commands whose records are committed. Returns false if this broker is no longer the
+    /// leader.
     fn release(&mut self) -> bool {
         let Ok(leading) = self.task.partition.leading() else {
             return false;
@@ -420,7 +423,8 @@ impl<'a, S: Shard> Round<'a, S> {
         true
     }
 
-    /// Refuses what was not committed in time. It may be later on; its client asks again.
+    /// Fails the requests whose records were not committed in time. The records may still be committed later, and the
+    /// clients retry.
     fn give_up_waiting(&mut self) {
         let now = Instant::now();
         while self.waiting.front().is_some_and(|first| first.give_up <= now)
@@ -430,13 +434,13 @@ impl<'a, S: Shard> Round<'a, S> {
         }
     }
 
-    /// When something is due by time.
+    /// Returns the next deadline of any timer or waiting response.
     fn next_timer(&self) -> Instant {
         let mut shard = self.shard.next_deadline().map(|due| self.clock.at(due));
         if !self.task.deleted_topics.is_empty() {
             shard = Some(Instant::now());
         }
-        // While nothing can be written, the shard's timers wait for better times.
+        // While the log is not writable, postpone the shard's timers.
         if shard.is_some_and(|due| due <= Instant::now()) && self.writable().is_err() {
             shard = Some(Instant::now() + LOOK_AGAIN);
         }
@@ -458,12 +462,12 @@ impl<'a, S: Shard> Round<'a, S> {
     }
 }
 
-/// What one round decided.
+/// The output of one round.
 struct Decided<S: Shard> {
     outcome: Outcome<S::Reply, S::Order>,
-    /// Bytes of its records.
+    /// The size of its records, in bytes.
     bytes: usize,
-    /// Whether it has what is left of deleted topics.
+    /// Whether it includes the tombstones for deleted topics.
     topics_forgotten: bool,
 }
 

@@ -1,24 +1,25 @@
-//! What is set for transactions.
+//! The transaction coordinator's configuration.
 
 use protocol::batch::TransactionVersion;
 
 /// The finalized level of `transaction.version`.
 ///
-/// It decides how the coordinator writes records and ends transactions by itself. For what clients ask, the version of
-/// their request decides: they learn of another level at their own time.
+/// It determines the record format, and the protocol with which the coordinator aborts transactions on its own. For
+/// client requests, the request version determines the protocol, because clients learn of a new level at different
+/// times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FeatureLevel {
-    /// Records as Kafka has always written them.
+    /// Level 0: Kafka's original record format.
     #[default]
     Plain,
-    /// Records with tagged fields.
+    /// Level 1: records with tagged fields.
     Tagged,
-    /// An epoch for each transaction (KIP-890).
+    /// Level 2: an epoch bump with every transaction (KIP-890).
     EpochPerTransaction,
 }
 
 impl FeatureLevel {
-    /// A level as the metadata has it; one that is not known yet counts as the highest that is.
+    /// Converts a level from the metadata. An unknown higher level is treated as the highest known one.
     pub fn new(level: i16) -> Self {
         match level {
             ..=0 => Self::Plain,
@@ -27,7 +28,7 @@ impl FeatureLevel {
         }
     }
 
-    /// By which protocol the coordinator ends transactions by itself.
+    /// Returns the protocol with which the coordinator aborts transactions on its own.
     pub fn version(self) -> TransactionVersion {
         match self {
             Self::Plain | Self::Tagged => TransactionVersion::V1,
@@ -36,21 +37,23 @@ impl FeatureLevel {
     }
 }
 
-/// Settings of the coordinator, by Kafka's names and with its defaults.
+/// The transaction coordinator's configuration, with Kafka's keys and defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionConfig {
     /// `transaction.version`, as finalized.
     pub level: FeatureLevel,
-    /// `transaction.max.timeout.ms`: the longest time that a client may set for its transactions.
+    /// `transaction.max.timeout.ms`: the maximum transaction timeout that a client may request.
     pub max_timeout_ms: i32,
-    /// `transactional.id.expiration.ms`: how long an id is kept that nobody uses.
+    /// `transactional.id.expiration.ms`: how long an unused transactional id is retained.
     pub id_expiration_ms: i64,
-    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`: how often it is looked for transactions whose
-    /// time is up, and how long markers rest that were refused.
+    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`: the interval between checks for timed-out
+    /// transactions. It is also the delay before rejected markers are retried.
     pub timeout_check_interval_ms: u64,
-    /// `transaction.remove.expired.transaction.cleanup.interval.ms`: how often it is looked for ids that have expired.
+    /// `transaction.remove.expired.transaction.cleanup.interval.ms`: the interval between checks for expired
+    /// transactional ids.
     pub expiration_check_interval_ms: u64,
-    /// The largest record, in bytes: at most what one batch of `__transaction_state` may hold, less its header.
+    /// The maximum record size, in bytes. It must not exceed the maximum batch size of `__transaction_state` minus the
+    /// batch header.
     pub max_record_bytes: usize,
 }
 

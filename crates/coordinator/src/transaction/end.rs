@@ -1,4 +1,4 @@
-//! EndTxn, and the ends that the coordinator makes by itself.
+//! EndTxn handling, and aborts that the coordinator starts on its own.
 
 use protocol::ErrorCode;
 use protocol::batch::{TransactionEnd, TransactionVersion};
@@ -20,20 +20,21 @@ impl TransactionShard {
         }
     }
 
-    /// Aborts what is open because another instance comes, or (with [`Who::Current`]) because its time is up. The epoch
-    /// goes up in either protocol: whoever has the one before is told that its transaction is over.
+    /// Aborts the open transaction because another producer instance is initializing or, with [`Who::Current`], because
+    /// it timed out. Both protocols bump the epoch, so that the producer with the old epoch learns that its transaction
+    /// is over.
     pub(super) fn abort_by_itself(&self, known: &Transaction, who: Who, now: Now) -> Transaction {
         let version = self.config.level.version();
         let mut aborted = known.prepared(TransactionEnd::Abort, version, now.wall_ms);
-        // That may be the last one of the id, which no client is given: whoever asks next brings a fresh id.
+        // This may be the maximum epoch, which no client receives. The next request then supplies a new producer id.
         aborted.producer = known.producer.next();
         aborted.previous_producer_id = who.previous(known);
         aborted
     }
 }
 
-/// The first protocol: the epoch stays as it is, and nothing tells a request that comes late, or again, from one about
-/// the transaction after.
+/// Ends a transaction under protocol V1. The epoch does not change, so a late or retried request cannot be
+/// distinguished from a request for the next transaction.
 fn end_keeping_epoch(known: &Transaction, now: Now, request: &EndTransaction) -> Result<Step, ErrorCode> {
     if request.producer.id != known.producer.id {
         return Err(ErrorCode::InvalidProducerIdMapping);
@@ -59,10 +60,11 @@ fn end_keeping_epoch(known: &Transaction, now: Now, request: &EndTransaction) ->
     }
 }
 
-/// The second one (KIP-890): the client goes on in the next epoch. So who comes in the last one asks again.
+/// Ends a transaction under protocol V2 (KIP-890). The epoch is bumped, so a request with the previous epoch is a
+/// retry.
 fn end_raising_epoch(known: &Transaction, now: Now, request: &EndTransaction) -> Result<Step, ErrorCode> {
     if known.status.ending().is_some() {
-        // Before epochs are compared: the client may be in the one that this end gives it.
+        // Check this before the epoch, because the client may already use the epoch from this EndTxn.
         return Err(ErrorCode::ConcurrentTransactions);
     }
     if !known.is_written_by(request.producer) {
@@ -72,18 +74,18 @@ fn end_raising_epoch(known: &Transaction, now: Now, request: &EndTransaction) ->
         (Status::Ongoing, _) | (_, TransactionEnd::Abort) => {
             let mut prepared = known.prepared(request.end, TransactionVersion::V2, now.wall_ms);
             let goes_on_as = next_instance(known.producer, request.fresh_producer_id)?;
-            // Markers fence the epoch that ends, also where the client goes on under another id.
+            // The markers fence the old epoch, even if the client continues with a new producer id.
             prepared.producer = known.producer.next();
             prepared.next_producer_id = (goes_on_as.id != known.producer.id).then_some(goes_on_as.id);
             prepared.previous_producer_id = Some(known.producer.id);
             Ok(Step::Write(prepared, Ok(TransactionReply::Producer(goes_on_as))))
         }
-        // Without a partition nothing was written: to say that it is committed would be about another transaction.
+        // No partition was added, so nothing was written. A successful commit would refer to a different transaction.
         (_, TransactionEnd::Commit) => Err(ErrorCode::InvalidTxnState),
     }
 }
 
-/// To a producer that is not, or not any more, the current one.
+/// Handles an EndTxn request from a producer that is not the current one, which may be a retry.
 fn answer_again(known: &Transaction, now: Now, request: &EndTransaction) -> Result<Step, ErrorCode> {
     if known.last() != Some(request.producer) {
         let foreign = request.producer.id != known.producer.id;
@@ -98,14 +100,14 @@ fn answer_again(known: &Transaction, now: Now, request: &EndTransaction) -> Resu
             if known.producer.epoch <= Producer::LAST_EPOCH {
                 return Ok(Step::Answer(TransactionReply::Producer(known.producer)));
             }
-            // The coordinator aborted it in the last epoch of all, and had no other id at hand.
+            // The coordinator aborted the transaction with the maximum epoch, and had no new producer id available.
             let mut rotated = known.completed(request.end, now.wall_ms);
             rotated.producer = next_instance(known.producer, request.fresh_producer_id)?;
             let reply = TransactionReply::Producer(rotated.producer);
             Ok(Step::Write(rotated, Ok(reply)))
         }
         (Status::CompleteCommit, TransactionEnd::Abort) => Err(ErrorCode::InvalidTxnState),
-        // Its time was up before it committed.
+        // The transaction timed out before the commit.
         _ => Err(ErrorCode::ProducerFenced),
     }
 }

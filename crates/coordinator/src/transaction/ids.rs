@@ -1,30 +1,30 @@
-//! Who writes in transactions: the name that outlives a process, and one life under it.
+//! The identity of a transactional producer: its transactional id, and its producer id and epoch.
 
 use std::{fmt, sync::Arc};
 
 use protocol::{ProducerEpoch, ProducerId};
 
-/// A client's `transactional.id`: whoever comes with it later takes the place of whoever came earlier.
+/// A client's `transactional.id`. A new producer with this id fences earlier ones.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TransactionalId(Arc<str>);
 
 impl TransactionalId {
-    /// The longest one that a record's key can hold, in bytes.
+    /// The maximum length that fits in a record key, in bytes.
     pub const LONGEST: usize = i16::MAX as usize;
 
-    /// The name as it travels.
+    /// Returns the id as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Whether it can name anything: it is not empty and fits a record.
+    /// Whether the id is non-empty and fits in a record.
     pub fn is_valid(&self) -> bool {
         !self.0.is_empty() && self.0.len() <= Self::LONGEST
     }
 }
 
 impl From<&str> for TransactionalId {
-    /// Copies, so that what is kept does not keep a whole request alive.
+    /// Copies the string, so that the id does not keep the request buffer alive.
     fn from(name: &str) -> Self {
         Self(Arc::from(name))
     }
@@ -45,30 +45,31 @@ impl fmt::Debug for TransactionalId {
 /// One instance of a producer: an id, and the epoch that fences earlier instances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Producer {
-    /// Which producer.
+    /// The producer id.
     pub id: ProducerId,
-    /// Which life of it.
+    /// The producer epoch.
     pub epoch: ProducerEpoch,
 }
 
 impl Producer {
-    /// The last epoch that a client is ever given. The one above it is the coordinator's, to fence that client.
+    /// The highest epoch that a client receives. The epoch above it is reserved for the coordinator to fence that
+    /// client.
     pub const LAST_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX - 1);
 
-    /// The first instance of a fresh id.
+    /// Returns a new producer id with epoch 0.
     pub const fn first(id: ProducerId) -> Self {
         let epoch = ProducerEpoch(0);
         Self { id, epoch }
     }
 
-    /// Whether the next instance needs a fresh producer id. A request that bears such an epoch has to bring one.
+    /// Whether the epochs are exhausted. A request with such an epoch must come with a new producer id.
     pub fn is_spent(self) -> bool {
         self.epoch >= Self::LAST_EPOCH
     }
 
-    /// The next epoch of the same id: above [`LAST_EPOCH`](Self::LAST_EPOCH) it fences, and no client is given it.
-    /// Behind the very last one there is none; a log in which a client has that is not this coordinator's work, and what
-    /// is open there can still be ended.
+    /// Returns the same producer id with the next epoch. An epoch above [`LAST_EPOCH`](Self::LAST_EPOCH) only fences
+    /// and is never given to a client. The epoch saturates at `i16::MAX`: this coordinator never gives that epoch to a
+    /// client, but it can still end such a transaction in a log from another writer.
     pub(super) fn next(self) -> Self {
         let epoch = ProducerEpoch(self.epoch.0.saturating_add(1));
         Self { epoch, ..self }

@@ -1,4 +1,4 @@
-//! InitProducerId: who a client is to write as.
+//! InitProducerId handling, which assigns a client its producer id and epoch.
 
 use protocol::{ErrorCode, ProducerId};
 
@@ -19,7 +19,7 @@ impl TransactionShard {
         }
         let who = Who::of(request.current, known).ok_or(ErrorCode::ProducerFenced)?;
         if known.status == Status::Ongoing {
-            // The client asks again, and is given its epoch when every partition knows of the end.
+            // The client retries, and receives its epoch once all markers are written.
             let aborted = self.abort_by_itself(known, who, now);
             return Ok(Step::Write(aborted, Err(ErrorCode::ConcurrentTransactions)));
         }
@@ -43,7 +43,7 @@ fn answered(transaction: Transaction) -> Step {
     Step::Write(transaction, Ok(reply))
 }
 
-/// The next epoch that a client may have, or a fresh id where there is none.
+/// Returns the producer with the next epoch, or the `fresh` producer id if the epochs are exhausted.
 pub(super) fn next_instance(producer: Producer, fresh: Option<ProducerId>) -> Result<Producer, ErrorCode> {
     if producer.is_spent() {
         fresh
@@ -54,19 +54,19 @@ pub(super) fn next_instance(producer: Producer, fresh: Option<ProducerId>) -> Re
     }
 }
 
-/// Who asks for an epoch.
+/// The kind of producer that requests a new epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Who {
-    /// A client that has just started. Whoever was before it is fenced for good.
+    /// A client that has just started. It permanently fences all earlier instances.
     Anew,
     /// The instance that has the current epoch.
     Current,
-    /// The same, which has not heard that it was given the current epoch.
+    /// The current instance, retrying because it missed the response with the current epoch.
     Repeating,
 }
 
 impl Who {
-    /// `None`: an instance that was fenced.
+    /// Classifies the request's producer. Returns `None` for a fenced instance.
     fn of(current: Option<Producer>, known: &Transaction) -> Option<Self> {
         match current {
             None => Some(Self::Anew),
@@ -76,7 +76,7 @@ impl Who {
         }
     }
 
-    /// What is remembered of who was before, so that it may ask again.
+    /// Returns the previous producer id to store, so that a retry is recognized.
     pub(super) fn previous(self, known: &Transaction) -> Option<ProducerId> {
         match self {
             Self::Anew => None,

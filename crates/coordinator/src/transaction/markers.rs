@@ -1,4 +1,4 @@
-//! Markers: ordered for each transaction that is being ended, until every partition has one.
+//! Tracks the markers of each ending transaction until every partition has one.
 
 use protocol::batch::EndMarker;
 
@@ -7,18 +7,18 @@ use super::{
 };
 use crate::runtime::{Barrier, Now, Order};
 
-/// What is missing until a transaction that is being ended is complete.
+/// The markers that an ending transaction still needs before it is complete.
 #[derive(Debug)]
 pub(super) struct Unmarked {
-    /// Partitions of which it is not known that they have their marker. That may be none.
+    /// The partitions whose markers have not been confirmed. It may be empty.
     pub(super) partitions: Partitions,
-    /// The order that is being seen to. Reports about an earlier one do not count: markers of this one may still be on
-    /// their way to the same partitions, and would end the next transaction.
+    /// The command in progress. Reports for an earlier command are ignored, because this command's markers may still be
+    /// in flight to the same partitions and would end the next transaction.
     ordered: Option<Decision>,
 }
 
 impl Unmarked {
-    /// Nobody sees to it yet.
+    /// Creates the entry with no command in progress.
     pub(super) fn new(partitions: Partitions) -> Self {
         let ordered = None;
         Self { partitions, ordered }
@@ -26,8 +26,8 @@ impl Unmarked {
 }
 
 impl TransactionShard {
-    /// Orders the markers that a decided transaction lacks, once its decision is committed; where none are missing, it
-    /// is complete.
+    /// Emits a command to write a prepared transaction's missing markers once its prepare record is committed.
+    /// Completes the transaction if no markers are missing.
     pub(super) fn order_markers(&mut self, now: Now, id: &TransactionalId, outcome: &mut Outcome) {
         let (Some(transaction), Some(unmarked)) = (self.transactions.get(id), self.unmarked.get_mut(id))
         else {
@@ -63,7 +63,7 @@ impl TransactionShard {
         outcome.orders.push(Order { order, after });
     }
 
-    /// Takes note of what became of markers; with the last one the transaction is complete.
+    /// Handles a report about markers, and completes the transaction when the last one is confirmed.
     pub(super) fn take_report(&mut self, now: Now, report: MarkerReport, outcome: &mut Outcome) {
         let id = report.transactional_id;
         let Some(unmarked) = self.unmarked.get_mut(&id) else {

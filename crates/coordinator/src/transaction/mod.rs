@@ -1,11 +1,13 @@
-//! The transaction coordinator as a pure state machine: all transactional ids of one `__transaction_state` partition.
+//! The transaction coordinator as a pure state machine for all transactional ids of one `__transaction_state`
+//! partition.
 //!
-//! **Owns** who may write under a transactional id, what its transaction has touched, how that ended, and that each of
-//! its partitions is told. A [`TransactionShard`] takes a request and the time, and returns an [`Outcome`]: records to
-//! append, answers, and orders to write markers, each with the [`Barrier`](crate::runtime::Barrier) that it waits for.
+//! **Owns** each transactional id's current producer, its transaction's partitions and result, and the delivery of
+//! markers to those partitions. A [`TransactionShard`] takes a request and the current time, and returns an
+//! [`Outcome`]: records to append, responses, and commands to write markers. Responses and commands each have a
+//! [`Barrier`](crate::runtime::Barrier) that they wait for.
 //!
-//! **Never** reads a clock, waits, or touches a file or a socket: what it cannot know (the time, a fresh producer id,
-//! what became of a marker) comes in with the event.
+//! **Never** reads a clock, waits or does I/O. Such inputs (the time, a new producer id, the result of a marker write)
+//! arrive with the event.
 //!
 //! ```text
 //!            AddPartitions          EndTxn                    every marker is written
@@ -15,14 +17,13 @@
 //!     └───────────────────── InitProducerId ──────────────────────────────────────────┘
 //! ```
 //!
-//! Each record holds everything about its id, so that replaying is: the last one counts. State changes before its
-//! record is committed; answers and orders that rest on it wait until it is. So nobody has to be told
-//! CONCURRENT_TRANSACTIONS but while markers are on their way.
+//! Each record holds the full state of its id, so the last record wins during replay. State changes before its record
+//! is committed, and the responses and commands that depend on it wait for the commit. CONCURRENT_TRANSACTIONS is
+//! therefore only needed while markers are in flight.
 //!
-//! Clients speak one of two protocols, and the version of their request tells which
-//! ([`TransactionVersion`](protocol::batch::TransactionVersion)): in the first a producer keeps its epoch over many
-//! transactions, in the second (KIP-890) each end of one gives it the next, and nothing that comes late can be taken
-//! for a word about the next transaction.
+//! The request version selects one of two protocols ([`TransactionVersion`](protocol::batch::TransactionVersion)). In
+//! V1, a producer keeps its epoch across transactions. In V2 (KIP-890), every transaction end bumps the epoch, so a
+//! late request cannot be mistaken for part of the next transaction.
 
 mod config;
 mod end;

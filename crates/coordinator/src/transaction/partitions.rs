@@ -1,43 +1,43 @@
-//! The partitions that a transaction has touched.
+//! The set of partitions in a transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::{PartitionIndex, TopicName};
 
-/// Partitions by the names of their topics: records know no topic ids. A topic that is deleted and created again under
-/// its name is the same here, as it is for the client that writes to it.
+/// A set of partitions by topic name, because the records have no topic ids. A topic that is deleted and recreated with
+/// the same name counts as the same topic, as it does for the producer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partitions(BTreeMap<TopicName, BTreeSet<PartitionIndex>>);
 
 impl Partitions {
-    /// Adds one.
+    /// Adds a partition.
     pub fn insert(&mut self, topic: TopicName, partition: PartitionIndex) {
         self.0.entry(topic).or_default().insert(partition);
     }
 
-    /// Whether there are none.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether this one is among them.
+    /// Whether the set contains this partition.
     pub fn contains(&self, topic: &TopicName, partition: PartitionIndex) -> bool {
         let partitions = self.0.get(topic);
         partitions.is_some_and(|partitions| partitions.contains(&partition))
     }
 
-    /// By topic, in the order of their names; none is without partitions.
+    /// Iterates over the topics in name order. Each topic has at least one partition.
     pub fn topics(&self) -> impl ExactSizeIterator<Item = (&TopicName, &BTreeSet<PartitionIndex>)> {
         self.0.iter()
     }
 
-    /// One by one.
+    /// Iterates over all partitions.
     pub fn iter(&self) -> impl Iterator<Item = (&TopicName, PartitionIndex)> {
         let topics = self.0.iter();
         topics.flat_map(|(topic, partitions)| partitions.iter().map(move |&partition| (topic, partition)))
     }
 
-    /// What is here and not in `others`.
+    /// Returns the partitions that are not in `others`.
     #[must_use]
     pub fn without(&self, others: &Self) -> Self {
         let left = |(topic, partitions): (&TopicName, &BTreeSet<PartitionIndex>)| {

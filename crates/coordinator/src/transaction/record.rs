@@ -6,7 +6,7 @@
 //!        producer id i64, epoch i16, timeout i32, status i8, partitions [topic, [i32]], updated i64, started i64
 //!        tags of version 1: 0 previous producer id i64, 1 next producer id i64, 2 protocol of the client i16
 //! ```
-//! A null value is a tombstone. Tags that are not known are passed over, as Kafka does.
+//! A null value is a tombstone. As in Kafka, unknown tags are skipped.
 
 use bytes::Bytes;
 use protocol::batch::TransactionVersion;
@@ -21,42 +21,42 @@ const PREVIOUS_PRODUCER_ID: u32 = 0;
 const NEXT_PRODUCER_ID: u32 = 1;
 const CLIENT_VERSION: u32 = 2;
 
-/// A record that cannot be read. Its id stays as the records before it left it.
+/// Why a record cannot be decoded. Its transactional id keeps the state from the preceding records.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// Its bytes are not what its schema says.
+    /// The bytes do not match the schema.
     #[error(transparent)]
     Wire(#[from] WireError),
-    /// It is about something that this broker does not know.
+    /// The key version is unknown to this broker.
     #[error("records with keys of version {0} are not supported")]
     Key(i16),
-    /// Its value is newer than this broker, or never was.
+    /// The value version is invalid or newer than this broker.
     #[error("values of version {0} are not supported")]
     Value(i16),
-    /// No id is ever in such a state.
+    /// The transaction status is invalid.
     #[error("the record has a status {0}")]
     Status(i8),
-    /// No producer is ever in such an epoch.
+    /// The producer epoch is negative.
     #[error("the record has a producer epoch {0}")]
     Epoch(i16),
-    /// No topic has such a partition.
+    /// The partition index is negative.
     #[error("the record has a partition {0}")]
     Partition(i32),
-    /// No topic has such a name.
+    /// The topic name is invalid.
     #[error(transparent)]
     Topic(#[from] InvalidTopicName),
 }
 
-/// How lengths are written, and whether tagged fields end a structure.
+/// The encoding of a value: plain lengths, or compact lengths with tagged fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
     Plain,
     Compact,
 }
 
-/// What an id's record takes of a batch at most, whatever may still become of its transaction.
+/// Returns the maximum size in a batch of this transaction's record, in any of its later states.
 pub(super) fn largest_size(id: &TransactionalId, transaction: &Transaction) -> usize {
-    /// Tagged fields, each at most once.
+    /// The maximum size of the three tagged fields.
     const TAGS: usize = 3 * 10;
     let value = encode_value(transaction, Form::Plain);
     let record = CoordinatorRecord {
@@ -66,10 +66,10 @@ pub(super) fn largest_size(id: &TransactionalId, transaction: &Transaction) -> u
     record.framed_size() + TAGS
 }
 
-/// The record that says this of an id; `None` forgets it.
+/// Encodes the record for a transactional id. `None` produces a tombstone.
 ///
-/// Version 0 has no place for an id at the end of its epochs or for a client that may ask again. Where it matters the
-/// record is of version 1 at any level: every node that reads this topic at all reads both.
+/// Version 0 has no fields for the next or previous producer id, which epoch exhaustion and retries need. If they are
+/// set, the record uses version 1 at any feature level. Every node that reads this topic supports both versions.
 pub fn encode(
     id: &TransactionalId,
     transaction: Option<&Transaction>,
@@ -124,14 +124,14 @@ fn encode_value(transaction: &Transaction, form: Form) -> Bytes {
     value.finish()
 }
 
-/// What a tagged field holds.
+/// The value of a tagged field.
 #[derive(Clone, Copy)]
 enum Tag {
     Id(ProducerId),
     Version(i16),
 }
 
-/// The tagged fields that do not have the value by which they are left out.
+/// Returns the tagged fields that have non-default values.
 fn tags(transaction: &Transaction) -> Vec<(u32, Tag)> {
     let id = |tag, id: Option<ProducerId>| Some((tag, Tag::Id(id?)));
     let version = match transaction.version {
@@ -157,7 +157,7 @@ fn put_partitions(value: &mut Writer, partitions: &Partitions) {
     }
 }
 
-/// Reads what a record says of an id; `None` where it is forgotten.
+/// Decodes a record. The transaction is `None` for a tombstone.
 pub fn decode(
     key: &[u8],
     value: Option<&[u8]>,
@@ -172,7 +172,7 @@ pub fn decode(
     Ok((id, value.map(decode_value).transpose()?))
 }
 
-/// The status alone that a record gives an id; `None` where it has none, or cannot be read.
+/// Decodes only a record's status. Returns `None` for a tombstone or an unreadable record.
 pub fn status(record: &CoordinatorRecord) -> Option<Status> {
     let mut value = Reader::new(record.value.as_ref()?);
     let _version = value.i16().ok()?;
@@ -222,7 +222,7 @@ fn known(number: i64) -> Option<i64> {
 
 fn get_partitions(value: &mut Reader<'_>) -> Result<Partitions, RecordError> {
     let mut read = Partitions::default();
-    // Each takes bytes, so that a false count ends with them; here and below.
+    // Here and below, each element consumes input, so a bogus count fails at the end of the record.
     for _ in 0..value.nullable_count()?.unwrap_or(0) {
         let topic = TopicName::new(value.string()?)?;
         for _ in 0..value.count()? {

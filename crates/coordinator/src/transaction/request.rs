@@ -1,7 +1,7 @@
-//! What the coordinator is asked and answers, and what it orders.
+//! The transaction coordinator's requests, responses and commands.
 //!
-//! None of it is a message of Kafka's: a request comes from a client, from a partition's leader who asks in a client's
-//! name, or from whoever wrote markers.
+//! These are not Kafka protocol messages, because a request can come from a client, from a partition leader on a
+//! client's behalf, or from the component that writes markers.
 
 use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
 use protocol::{CoordinatorEpoch, ErrorCode, ProducerId};
@@ -9,156 +9,156 @@ use protocol::{CoordinatorEpoch, ErrorCode, ProducerId};
 use super::{ListFilter, ListedTransaction, Partitions, Producer, TransactionView, TransactionalId};
 use crate::runtime;
 
-/// What an event led to.
+/// The records, responses and marker commands that an event produced.
 pub type Outcome = runtime::Outcome<Reply, MarkerOrder>;
 
-/// An answer, or the error for it, by Kafka's codes as the latest versions of its APIs know them.
+/// A response or an error. The error codes are those of the latest versions of Kafka's APIs.
 pub type Reply = Result<TransactionReply, ErrorCode>;
 
-/// Anything that a [`TransactionShard`](super::TransactionShard) is asked.
+/// A request to a [`TransactionShard`](super::TransactionShard).
 #[derive(Clone, Debug)]
 pub enum TransactionRequest {
-    /// InitProducerId with a transactional id. Answered with [`TransactionReply::Producer`].
+    /// InitProducerId with a transactional id. Returns [`TransactionReply::Producer`].
     Initialize(InitializeProducer),
-    /// AddPartitionsToTxn, AddOffsetsToTxn, or a leader that adds a partition with its first batch. Answered with
+    /// AddPartitionsToTxn, AddOffsetsToTxn, or a leader that adds its partition on the first batch. Returns
     /// [`TransactionReply::Done`].
     Add(AddPartitions),
-    /// A leader's question whether partitions belong to the transaction, before it takes a first batch of a client of
-    /// the first protocol. Answered with [`TransactionReply::Missing`].
+    /// A leader's check that partitions are in the transaction, before it accepts a V1 client's first batch. Returns
+    /// [`TransactionReply::Missing`].
     Verify(VerifyPartitions),
-    /// EndTxn. Answered with [`TransactionReply::Producer`]: in the second protocol the client goes on as that one.
+    /// EndTxn. Returns [`TransactionReply::Producer`], with which a V2 client continues.
     End(EndTransaction),
-    /// What became of markers that were ordered. Answered with [`TransactionReply::Done`].
+    /// The result of a marker command. Returns [`TransactionReply::Done`].
     Report(MarkerReport),
-    /// DescribeTransactions, for one id. Answered with [`TransactionReply::Described`].
+    /// DescribeTransactions for one id. Returns [`TransactionReply::Described`].
     Describe(TransactionalId),
-    /// ListTransactions. Answered with [`TransactionReply::Listed`].
+    /// ListTransactions. Returns [`TransactionReply::Listed`].
     List(ListFilter),
 }
 
-/// A client asks who it is to write as.
+/// A request for a producer id and epoch (InitProducerId).
 #[derive(Clone, Debug)]
 pub struct InitializeProducer {
-    /// Its name.
+    /// The transactional id.
     pub transactional_id: TransactionalId,
-    /// How long its transactions may take, in ms.
+    /// The transaction timeout, in milliseconds.
     pub timeout_ms: i32,
-    /// Who it was so far (KIP-360); `None` for a client that has just started, which fences all before it.
+    /// The client's current producer id and epoch (KIP-360). `None` for a new client, which fences all earlier ones.
     pub current: Option<Producer>,
-    /// A producer id that nobody has had, for a new name and for one whose epochs are at their end. `None` where none
-    /// could be got: what needs one is refused with COORDINATOR_NOT_AVAILABLE, and the client asks again.
+    /// An unused producer id, for a new transactional id or one whose epochs are exhausted. `None` if none could be
+    /// allocated. A request that needs one then fails with COORDINATOR_NOT_AVAILABLE, and the client retries.
     pub fresh_producer_id: Option<ProducerId>,
 }
 
-/// Partitions become part of the transaction; with the first ones it begins.
+/// A request to add partitions to a transaction. The first such request starts the transaction.
 #[derive(Clone, Debug)]
 pub struct AddPartitions {
-    /// The client's name.
+    /// The transactional id.
     pub transactional_id: TransactionalId,
-    /// Who it writes as.
+    /// The client's producer id and epoch.
     pub producer: Producer,
-    /// Which ones. All of them exist; a group stands for its partition of `__consumer_offsets`.
+    /// The partitions to add, all of which exist. A group is represented by its `__consumer_offsets` partition.
     pub partitions: Partitions,
     /// The client's protocol.
     pub version: TransactionVersion,
 }
 
-/// Whether partitions belong to the transaction.
+/// A request to verify that partitions are part of a transaction.
 #[derive(Clone, Debug)]
 pub struct VerifyPartitions {
-    /// The client's name.
+    /// The transactional id.
     pub transactional_id: TransactionalId,
-    /// Who it writes as.
+    /// The client's producer id and epoch.
     pub producer: Producer,
-    /// Which ones.
+    /// The partitions to verify.
     pub partitions: Partitions,
 }
 
-/// A client commits or aborts.
+/// A request to commit or abort a transaction (EndTxn).
 #[derive(Clone, Debug)]
 pub struct EndTransaction {
-    /// The client's name.
+    /// The transactional id.
     pub transactional_id: TransactionalId,
-    /// Who it writes as.
+    /// The client's producer id and epoch.
     pub producer: Producer,
-    /// How the transaction ends.
+    /// Whether to commit or abort.
     pub end: TransactionEnd,
     /// The client's protocol.
     pub version: TransactionVersion,
-    /// A producer id that nobody has had, where [`Producer::is_spent`] says so of `producer` and the version is V2;
-    /// it is looked at in no other case. `None` where none could be got, as with [`InitializeProducer`].
+    /// An unused producer id. It is only used if the version is V2 and [`Producer::is_spent`] is true for `producer`.
+    /// `None` if none could be allocated, as in [`InitializeProducer`].
     pub fresh_producer_id: Option<ProducerId>,
 }
 
-/// Which order it was: of which coordinator, about which change of the id, and when. It comes back with the report; one
-/// about an earlier order says nothing about the markers that are on their way now.
+/// Identifies a marker command by its coordinator epoch, the prepare record's timestamp and the time of issue. Reports
+/// carry it, because a report for an earlier command says nothing about the markers now in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Decision {
     pub(super) coordinator_epoch: CoordinatorEpoch,
     pub(super) decided_ms: i64,
-    /// On the clock of the shard's task, which goes on where the shard is loaded again.
+    /// The time of issue on the shard task's clock, which keeps running across reloads of the shard.
     pub(super) ordered_ms: u64,
 }
 
-/// Markers to be written.
+/// A command to write transaction markers.
 ///
-/// Whoever sees to it writes one into each partition, at whoever leads it then, again and again until it is committed
-/// there, and [reports](MarkerReport) what is done, at once or bit by bit. A report that is refused with
-/// NOT_COORDINATOR ends the order; after any other refusal it is made again.
+/// The executor sends a marker to each partition's current leader, and retries until it is committed. It
+/// [reports](MarkerReport) the finished partitions, all at once or incrementally. If a report fails with
+/// NOT_COORDINATOR, the command ends. After any other error, the report is retried.
 ///
-/// An order takes the place of the one before it for the same id: it is begun when no marker of the earlier one is on its
-/// way any more. Under the first protocol the next transaction has the epoch of this one,
-/// and a marker that is still on its way when this one is complete would end it.
+/// A command replaces the previous one for the same id, and starts only when none of the previous command's markers are
+/// in flight. Under protocol V1 the next transaction has the same epoch, so a marker that is still in flight after this
+/// transaction completes would end the next one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MarkerOrder {
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: TransactionalId,
-    /// For the report.
+    /// The command's id, which its reports must carry.
     pub decision: Decision,
-    /// In whose name.
+    /// The producer id and epoch for the markers.
     pub producer: Producer,
-    /// How it ends, and the epoch of this coordinator.
+    /// The transaction's result and this coordinator's epoch.
     pub marker: EndMarker,
-    /// By which protocol the partition judges the epoch.
+    /// The protocol by which the partition validates the producer epoch.
     pub version: TransactionVersion,
-    /// Where.
+    /// The partitions that need a marker.
     pub partitions: Partitions,
 }
 
-/// What became of markers.
+/// A progress report for a marker command.
 #[derive(Clone, Debug)]
 pub struct MarkerReport {
-    /// As in the order.
+    /// The command's transactional id.
     pub transactional_id: TransactionalId,
-    /// As in the order.
+    /// The command's id.
     pub decision: Decision,
-    /// What.
+    /// The result.
     pub markers: MarkersAre,
 }
 
-/// What can become of markers.
+/// The result of writing markers.
 #[derive(Clone, Debug)]
 pub enum MarkersAre {
-    /// In these partitions they are committed, or the partitions are gone: an image of the cluster that is not older
-    /// than this coordinator's leadership does not have them.
+    /// The markers are committed in these partitions, or the partitions are deleted. A partition counts as deleted if
+    /// it is missing from a cluster image that is at least as new as this coordinator's leadership.
     Settled(Partitions),
-    /// A partition answered TRANSACTION_COORDINATOR_FENCED or INVALID_PRODUCER_EPOCH: there is a later coordinator, and
-    /// the whole order is given up, and nothing of it is on its way any more. Should this one lead on, it orders what is
-    /// left again after a while.
+    /// A partition returned TRANSACTION_COORDINATOR_FENCED or INVALID_PRODUCER_EPOCH, so a newer coordinator exists.
+    /// The whole command is abandoned, and none of its markers are in flight. If this coordinator remains the leader,
+    /// it retries the missing markers after a delay.
     Refused,
 }
 
-/// What is answered where nothing is wrong.
+/// A successful response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionReply {
-    /// Who the client writes as from here on.
+    /// The producer id and epoch that the client must use from now on.
     Producer(Producer),
-    /// It is done.
+    /// The request succeeded.
     Done,
-    /// Which of the partitions do not belong to the transaction: TRANSACTION_ABORTABLE.
+    /// The partitions that are not in the transaction. They get TRANSACTION_ABORTABLE.
     Missing(Partitions),
-    /// One id.
+    /// The description of one transactional id.
     Described(TransactionView),
-    /// Those that pass the filter.
+    /// The transactional ids that match the filter.
     Listed(Vec<ListedTransaction>),
 }

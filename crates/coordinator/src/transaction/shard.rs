@@ -13,39 +13,40 @@ use super::{
 };
 use crate::runtime::{Answer, Barrier, Now, ReplyToken};
 
-/// What a request leads to where it is not refused.
+/// The effect of an accepted request.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// Nothing changes.
+    /// Respond without changing any state.
     Answer(TransactionReply),
-    /// This is recorded; the answer tells of it.
+    /// Write this new state, and then respond.
     Write(Transaction, Reply),
 }
 
-/// The transactional ids of one partition of `__transaction_state`, from the first record of its log to the last.
+/// The state of all transactional ids in one `__transaction_state` partition.
 ///
-/// First [`replay`](Self::replay) for each record, [`lead`](Self::lead) and [`loaded`](Self::loaded), then
-/// [`handle`](Self::handle) and [`tick`](Self::tick) until the partition's leadership ends or an append fails.
+/// Call [`replay`](Self::replay) for each record, and then [`lead`](Self::lead) and [`loaded`](Self::loaded). After
+/// that, call [`handle`](Self::handle) and [`tick`](Self::tick) until leadership of the partition ends or an append
+/// fails.
 #[derive(Debug)]
 pub struct TransactionShard {
     pub(super) config: TransactionConfig,
     pub(super) epoch: CoordinatorEpoch,
-    /// What the log says. All else here follows from it, and from what became of markers.
+    /// The persistent state. The fields below are derived from it and from marker reports.
     pub(super) transactions: BTreeMap<TransactionalId, Transaction>,
-    /// Open transactions, and when their time is up, on [`Now::instant_ms`]'s clock.
+    /// The deadline of each open transaction, on the clock of [`Now::instant_ms`].
     pub(super) open: BTreeMap<TransactionalId, u64>,
-    /// Where markers are missing, of each transaction that is being ended.
+    /// The missing markers of each ending transaction.
     pub(super) unmarked: BTreeMap<TransactionalId, Unmarked>,
-    /// When markers are to be ordered that nobody sees to.
+    /// The ending transactions without a marker command in progress, by the time at which to issue one.
     pub(super) unordered: BTreeSet<(u64, TransactionalId)>,
-    /// When to look for transactions whose time is up; `None` until it is loaded.
+    /// The time of the next check for timed-out transactions. `None` until the shard is loaded.
     pub(super) next_timeout_check: Option<u64>,
-    /// When to look for ids that have expired.
+    /// The time of the next check for expired transactional ids.
     pub(super) next_expiration_check: Option<u64>,
 }
 
 impl TransactionShard {
-    /// A shard that has read nothing yet.
+    /// Creates an empty shard.
     pub fn new(config: TransactionConfig) -> Self {
         Self {
             config,
@@ -59,21 +60,22 @@ impl TransactionShard {
         }
     }
 
-    /// Takes over settings that changed while it runs.
+    /// Applies a configuration change.
     pub fn configure(&mut self, config: TransactionConfig) {
         self.config = config;
     }
 
-    /// Tells the epoch of the partition's leadership: markers bear it, so that those of earlier coordinators are
-    /// refused.
+    /// Sets the coordinator epoch, which is the partition's leader epoch. Markers carry it, so that partitions can
+    /// reject markers from earlier coordinators.
     pub fn lead(&mut self, epoch: CoordinatorEpoch) {
         self.epoch = epoch;
     }
 
-    /// Takes over one record of the log.
+    /// Applies one record from the log.
     ///
     /// # Errors
-    /// When the record cannot be read: then it changed nothing, and the load goes on with the next.
+    /// Fails if the record cannot be decoded. The state is then unchanged, and loading can continue with the next
+    /// record.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
         let (id, transaction) = record::decode(key, value)?;
         match transaction {
@@ -83,7 +85,7 @@ impl TransactionShard {
         Ok(())
     }
 
-    /// Answers a request.
+    /// Handles one request.
     pub fn handle(&mut self, now: Now, token: ReplyToken, request: TransactionRequest) -> Outcome {
         let mut outcome = Outcome::default();
         let (reply, after) = self.reply(now, request, &mut outcome);
@@ -91,7 +93,7 @@ impl TransactionShard {
         outcome
     }
 
-    /// Whether records may follow from a request.
+    /// Whether handling a request may append records.
     pub fn may_write(request: &TransactionRequest) -> bool {
         match request {
             TransactionRequest::Initialize(_)
@@ -136,9 +138,9 @@ impl TransactionShard {
             }
         };
         match step {
-            // The client asks again, whatever becomes of what is not committed yet.
+            // The client retries, so it does not matter whether the pending records are committed.
             Err(refused) if refused.is_retriable() => (Err(refused), Barrier::Now),
-            // For clients the rest is final: it must not rest on what a failover takes back.
+            // Clients treat other errors as final, so they must not depend on state that a failover could undo.
             Err(refused) => (Err(refused), Barrier::Committed),
             Ok(Step::Answer(reply)) => (Ok(reply), Barrier::Committed),
             Ok(Step::Write(transaction, reply)) => {
@@ -148,7 +150,7 @@ impl TransactionShard {
         }
     }
 
-    /// Why a request is refused before any state is looked at, if it is.
+    /// Returns the error for a request that is invalid in any state, or `None` if it is valid.
     fn refuse(&self, request: &TransactionRequest) -> Option<ErrorCode> {
         let id = match request {
             TransactionRequest::Initialize(request) => &request.transactional_id,
@@ -188,7 +190,7 @@ impl TransactionShard {
         let known = self.transactions.get(id);
         let known = known.ok_or(ErrorCode::InvalidProducerIdMapping)?;
         if known.status.ending().is_some() {
-            // Before epochs are compared: the client may be in the one that this end gives it.
+            // Check this before the epoch, because the client may already use the epoch from the pending EndTxn.
             return Err(ErrorCode::ConcurrentTransactions);
         }
         if producer.id != known.producer.id {
@@ -223,7 +225,8 @@ impl TransactionShard {
         Ok(TransactionReply::Missing(missing))
     }
 
-    /// Records a change, and what follows from it at once.
+    /// Applies a new state and queues its record. Also updates the timeout, and requests markers if the transaction is
+    /// ending.
     pub(super) fn write(
         &mut self,
         now: Now,

@@ -1,30 +1,30 @@
-//! What the log keeps of a transactional id, and the steps from one record to the next.
+//! The persistent state of a transactional id, and its transitions.
 
 use protocol::batch::{TransactionEnd, TransactionVersion};
 use protocol::{ProducerEpoch, ProducerId};
 
 use super::{Partitions, Producer};
 
-/// How far an id's transaction is. The numbers are those of Kafka's records.
+/// The state of a transaction. The discriminants are the values in Kafka's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
 pub enum Status {
-    /// There is a producer, and it has begun nothing.
+    /// The producer is initialized and has not started a transaction.
     Empty = 0,
-    /// Partitions were touched.
+    /// Partitions have been added to the transaction.
     Ongoing = 1,
-    /// It is committed; markers are on their way.
+    /// The commit is decided, and markers are being written.
     PrepareCommit = 2,
-    /// It is aborted; markers are on their way.
+    /// The abort is decided, and markers are being written.
     PrepareAbort = 3,
-    /// It was committed, and every partition knows.
+    /// The transaction is committed, and all markers are written.
     CompleteCommit = 4,
-    /// It was aborted, and every partition knows.
+    /// The transaction is aborted, and all markers are written.
     CompleteAbort = 5,
 }
 
 impl Status {
-    /// Every one, by its number.
+    /// All states, ordered by discriminant.
     pub const ALL: [Self; 6] = [
         Self::Empty,
         Self::Ongoing,
@@ -34,7 +34,7 @@ impl Status {
         Self::CompleteAbort,
     ];
 
-    /// Kafka's name, as its tools show it and filter by it.
+    /// Returns the name that Kafka's tools display and filter by.
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -46,12 +46,12 @@ impl Status {
         }
     }
 
-    /// The one of this name.
+    /// Returns the state with this name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|status| status.name() == name)
     }
 
-    /// How the transaction is being ended, while its markers are on their way.
+    /// Returns the transaction's result while its markers are being written, and `None` in all other states.
     pub fn ending(self) -> Option<TransactionEnd> {
         match self {
             Self::PrepareCommit => Some(TransactionEnd::Commit),
@@ -61,32 +61,33 @@ impl Status {
     }
 }
 
-/// All that is known of a transactional id: what its last record says.
+/// The full state of a transactional id, as stored in its latest record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// Who may write. While markers are on their way, the epoch is theirs.
+    /// The current producer id and epoch. While markers are being written, this is the markers' epoch.
     pub producer: Producer,
-    /// Whose the epoch before this one was, if this one was given to the same instance of the client. That instance
-    /// may ask again, because the answer was lost; see [`last`](Self::last).
+    /// The producer id of the previous epoch, if the same client instance received the current epoch. That instance may
+    /// retry because the response was lost. See [`last`](Self::last).
     pub previous_producer_id: Option<ProducerId>,
-    /// The id with which the client goes on once every marker is written: its epochs are at their end.
+    /// The producer id that the client uses once all markers are written, if the current id's epochs are exhausted.
     pub next_producer_id: Option<ProducerId>,
-    /// How long a transaction may take.
+    /// The transaction timeout, in milliseconds.
     pub timeout_ms: i32,
-    /// How far it is.
+    /// The transaction's state.
     pub status: Status,
-    /// What it has touched; of one whose markers are on their way, all that get one.
+    /// The transaction's partitions. While markers are being written, it still lists all partitions that get one.
     pub partitions: Partitions,
-    /// When it was changed last, in ms since 1970. It is later with each change, so that it names the change too.
+    /// The time of the last change, in milliseconds since 1970. It increases strictly, so it also identifies the
+    /// change.
     pub updated_ms: i64,
     /// When the transaction began, in ms since 1970.
     pub started_ms: Option<i64>,
-    /// By which protocol the transaction is handled.
+    /// The transaction's protocol version.
     pub version: TransactionVersion,
 }
 
 impl Transaction {
-    /// A new id, whose producer has begun nothing.
+    /// Creates the state of a new transactional id, with no transaction started.
     pub(super) fn new(producer: Producer, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             producer,
@@ -101,11 +102,12 @@ impl Transaction {
         }
     }
 
-    /// Who the client was before it was given the current epoch. It asks in that name again where it has not heard the
-    /// answer, and is given the same. `None` where another instance of the client came between, which fences it, or
-    /// where it has shown that it knows the answer.
+    /// Returns the client's producer id and epoch before the last epoch bump. A client that missed the response retries
+    /// with them and gets the same response. Returns `None` if another instance has fenced the client since, or if the
+    /// client has already used the new epoch.
     ///
-    /// Kafka's records have no field for that epoch in every version; it follows from whose it was.
+    /// Not every version of Kafka's record has a field for the previous epoch, so it is derived from the previous
+    /// producer id.
     pub fn last(&self) -> Option<Producer> {
         let id = self.previous_producer_id?;
         let epoch = if id == self.producer.id {
@@ -116,12 +118,12 @@ impl Transaction {
         Some(Producer { id, epoch })
     }
 
-    /// Whether a client is who may write now. Nobody is in an epoch that no client is given.
+    /// Whether `producer` is the current producer. The epoch that is reserved for fencing never matches.
     pub fn is_written_by(&self, producer: Producer) -> bool {
         producer == self.producer && producer.epoch <= Producer::LAST_EPOCH
     }
 
-    /// A new instance, or another epoch for the same one, begins with nothing.
+    /// Returns the `Empty` state for a new producer instance, or for a new epoch of the same instance.
     pub(super) fn initialized(&self, producer: Producer, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             previous_producer_id: self.previous_producer_id,
@@ -129,7 +131,8 @@ impl Transaction {
         }
     }
 
-    /// The transaction has touched more partitions; with the first ones it begins. Who writes knows its epoch.
+    /// Returns the state with more partitions added, starting the transaction if necessary. The client has now used its
+    /// epoch, so the previous producer id is cleared.
     pub(super) fn joined(&self, more: Partitions, version: TransactionVersion, now_ms: i64) -> Self {
         let mut joined = self.changed(Status::Ongoing, now_ms);
         if self.status != Status::Ongoing {
@@ -141,7 +144,7 @@ impl Transaction {
         joined
     }
 
-    /// It is decided how the transaction ends. Who writes next is the caller's part.
+    /// Returns the `PrepareCommit` or `PrepareAbort` state. The caller sets the next producer id and epoch.
     pub(super) fn prepared(&self, end: TransactionEnd, version: TransactionVersion, now_ms: i64) -> Self {
         let status = match end {
             TransactionEnd::Commit => Status::PrepareCommit,
@@ -149,14 +152,14 @@ impl Transaction {
         };
         let mut prepared = self.changed(status, now_ms);
         if self.status != Status::Ongoing {
-            // Nothing was touched: this is its beginning, too.
+            // No partition was added, so the transaction also starts now.
             prepared.started_ms = Some(prepared.updated_ms);
         }
         prepared.version = version;
         prepared
     }
 
-    /// Every partition knows how the transaction ended.
+    /// Returns the `CompleteCommit` or `CompleteAbort` state, for when all markers are written.
     pub(super) fn completed(&self, end: TransactionEnd, now_ms: i64) -> Self {
         let status = match end {
             TransactionEnd::Commit => Status::CompleteCommit,
@@ -182,7 +185,7 @@ impl Transaction {
         now_ms.max(self.updated_ms.saturating_add(1))
     }
 
-    /// What must hold between two records of one id, whatever was asked.
+    /// Asserts the invariants between two consecutive records of one transactional id.
     pub(super) fn assert_follows(&self, earlier: &Self) {
         let (now, before) = (self.producer, earlier.producer);
         assert!(

@@ -1,18 +1,18 @@
-//! What comes with time: transactions that take too long, ids that nobody uses, markers that nobody sees to.
+//! Timer-driven maintenance: aborting timed-out transactions, expiring unused ids and retrying markers.
 
 use super::initialize::Who;
 use super::markers::Unmarked;
 use super::{Outcome, Status, TransactionShard, TransactionalId, record};
 use crate::runtime::Now;
 
-/// Ids that are forgotten at a time; more are a moment later.
+/// The maximum number of ids that expire in one tick. The rest expire in the following ticks.
 const EXPIRED_AT_ONCE: usize = 10_000;
 
 impl TransactionShard {
-    /// Ends the load: timers begin to run, and markers are ordered again for what was being ended.
+    /// Finishes loading: starts the timers, and schedules the markers of ending transactions again.
     ///
-    /// An open transaction's time counts from its beginning. What the clocks of two coordinators differ by does not end
-    /// it before its time: where the date is not known, it gets all of it again.
+    /// An open transaction's timeout counts from its start. Clock skew between coordinators never aborts it early: if
+    /// the cluster time is unknown, it gets its full timeout again.
     pub fn loaded(&mut self, now: Now) {
         for (id, transaction) in &self.transactions {
             if transaction.status == Status::Ongoing {
@@ -32,14 +32,14 @@ impl TransactionShard {
         self.next_expiration_check = Some(now.instant_ms + self.config.expiration_check_interval_ms);
     }
 
-    /// When [`tick`](Self::tick) has something to do, on [`Now::instant_ms`]'s clock.
+    /// Returns when [`tick`](Self::tick) must next be called, on the clock of [`Now::instant_ms`].
     pub fn next_deadline(&self) -> Option<u64> {
         let unordered = self.unordered.first().map(|(due, _)| *due);
         let checks = [self.next_timeout_check, self.next_expiration_check];
         checks.into_iter().flatten().chain(unordered).min()
     }
 
-    /// Does what is due.
+    /// Fires all timers that are due.
     pub fn tick(&mut self, now: Now) -> Outcome {
         let mut outcome = Outcome::default();
         while self
@@ -84,13 +84,14 @@ impl TransactionShard {
             };
             tracing::info!(transactional_id = %id, producer = %known.producer, "a transaction took too long");
             outcome.begin_event();
-            // Its client may go on: nobody has taken its place.
+            // The client may continue, because no other instance has fenced it.
             let aborted = self.abort_by_itself(known, Who::Current, now);
             self.write(now, &id, aborted, outcome);
         }
     }
 
-    /// Forgets ids that have not been used for long; whether there are more. Without a time to delete by none has.
+    /// Deletes expired transactional ids, and returns whether more may remain. No id expires while [`Now::deletion_ms`]
+    /// is unknown.
     fn expire(&mut self, now: Now, outcome: &mut Outcome) -> bool {
         let Some(now_ms) = now.deletion_ms else {
             return false;

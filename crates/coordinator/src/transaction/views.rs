@@ -1,4 +1,4 @@
-//! What DescribeTransactions and ListTransactions show, and what metrics ask.
+//! Read-only views for DescribeTransactions, ListTransactions and metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,54 +8,56 @@ use super::{Partitions, Producer, Status, TransactionReply, TransactionShard, Tr
 use crate::group::TopicPattern;
 use crate::runtime::Now;
 
-/// One transactional id.
+/// The description of one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionView {
-    /// Its name.
+    /// The transactional id.
     pub transactional_id: TransactionalId,
-    /// How far its transaction is.
+    /// The transaction's state.
     pub status: Status,
-    /// Who may write.
+    /// The current producer id and epoch.
     pub producer: Producer,
-    /// How long a transaction may take, in ms.
+    /// The transaction timeout, in milliseconds.
     pub timeout_ms: i32,
     /// When the transaction began, in ms since 1970.
     pub started_ms: Option<i64>,
-    /// The partitions in which it is open: of one that is being ended, those that have no marker yet.
+    /// The partitions in which the transaction is open. For an ending transaction, these are the partitions without a
+    /// marker.
     pub partitions: Partitions,
 }
 
-/// One transactional id in a list.
+/// One entry of a ListTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedTransaction {
-    /// Its name.
+    /// The transactional id.
     pub transactional_id: TransactionalId,
-    /// Its producer id.
+    /// The producer id.
     pub producer_id: ProducerId,
-    /// How far its transaction is.
+    /// The transaction's state.
     pub status: Status,
 }
 
-/// Which ones to list: those that pass everything that is set.
+/// The filters of a ListTransactions request. An id must match all filters that are set.
 #[derive(Clone, Debug, Default)]
 pub struct ListFilter {
-    /// In one of these states; of none that is known, where a client names only others. `None`: in any.
+    /// The states to match, or `None` for any state. The set is empty if the client named only unknown states.
     pub statuses: Option<BTreeSet<Status>>,
-    /// With one of these producer ids; with any where there are none.
+    /// The producer ids to match. An empty set matches any id.
     pub producer_ids: BTreeSet<ProducerId>,
-    /// Begun longer ago than this, in ms. What never began anything passes, as in Kafka.
+    /// Matches transactions that started more than this many milliseconds ago. As in Kafka, ids that never started a
+    /// transaction also match.
     pub longer_than_ms: Option<i64>,
-    /// With a name that this matches as a whole.
+    /// A pattern that must match the whole transactional id.
     pub pattern: Option<TopicPattern>,
 }
 
-/// How many transactional ids there are, and how old their transactions.
+/// Statistics about a shard's transactional ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Census {
-    /// Ids by the status of their transaction.
+    /// The number of ids in each state.
     pub ids: BTreeMap<Status, usize>,
-    /// When the oldest transaction began that is not at its end in every partition, in ms since 1970: consumers that
-    /// read what is committed wait for it.
+    /// The start time of the oldest transaction that is still open in any partition, in milliseconds since 1970.
+    /// `read_committed` consumers wait for it.
     pub oldest_open_ms: Option<i64>,
 }
 
@@ -104,7 +106,7 @@ impl TransactionShard {
             .collect()
     }
 
-    /// What there is, for metrics.
+    /// Returns the shard's statistics, for metrics.
     pub fn census(&self) -> Census {
         let mut census = Census {
             oldest_open_ms: self.oldest_open_ms(),

@@ -1,17 +1,18 @@
-//! Members exchange what they were given, so that more of it is near them.
+//! Swaps assigned partitions between members, so that more partitions have a replica in their consumer's rack.
 //!
-//! **What is exchanged.** In a ring of racks each gives one lot to the next: every rack has as many as before.
-//! Members of one rack are near the same, so it is enough to look for rings of racks, which are few, and not
-//! of members. A ring is turned if more is near afterwards, or as much and more is back in the rack of the
-//! member that had it before the assignment. Racks trade on a [`Market`] until no such ring is left; then no
-//! other assignment that gives everyone as many has more near: any other one differs from this by rings.
+//! **How units are swapped.** In a cycle of racks, each rack passes one unit to the next, so every rack keeps the same
+//! number of units. Members in one rack have the same locality, so it is enough to search for cycles of racks, which
+//! are few, instead of cycles of members. A cycle is applied if it improves locality, or if it keeps locality and
+//! returns more units to the rack of their previous owner. [`Market`] applies cycles until no such cycle is left. The
+//! result has the best locality of all assignments with the same member loads, because any two of them differ only by
+//! cycles.
 //!
-//! **What moves.** A lot leaves who had it before only in a ring that brings at least one lot nearer. That is
-//! Kafka's order too, in 3.7 and in what is proposed for later ones (KAFKA-19909): balance, then racks, then
-//! owners. The other order would keep whatever came about while members started one after the other or were
-//! away, and would make nothing of brokers that changed their racks; and a move costs once, a distance with
-//! every byte. Where nothing comes nearer, nothing is exchanged. So an assignment that is computed again from
-//! its own result stays as it is: nobody lost anything, and no ring is left.
+//! **What moves.** A unit leaves its previous owner only in a cycle that improves the locality of at least one unit.
+//! Kafka uses the same priorities in 3.7 and in the proposal for later versions (KAFKA-19909): balance, then racks,
+//! then stickiness. Preferring stickiness would preserve whatever resulted from members starting one by one or being
+//! down, and would ignore brokers that change racks. A move also costs only once, while cross-rack traffic costs with
+//! every byte. Nothing is swapped unless locality improves. An assignment that is recomputed from its own result is
+//! therefore unchanged: no member loses a partition, and no cycle is left.
 
 use std::collections::BTreeMap;
 
@@ -21,21 +22,21 @@ use super::{
     racks::{Rack, Racks},
 };
 
-/// In which racks a lot is near, with how many partitions; in one order of the racks for all lots.
+/// The racks in which a unit is local, each with the number of local partitions. All units use the same rack order.
 pub(super) type Near = Vec<(Rack, u32)>;
 
-/// What is owned as one: a partition, or partitions of several topics that stay together.
+/// The smallest unit of assignment: one partition, or co-partitioned partitions of several topics.
 #[derive(Clone, Debug)]
 pub(super) struct Lot {
-    /// Who is to have it. After the exchange, that may be another one.
+    /// The member that the unit is assigned to. [`exchange`] may change it.
     pub(super) owner: Place,
-    /// Who had it until now.
+    /// The unit's owner in the previous assignment.
     pub(super) former: Option<Place>,
-    /// Where it is near.
+    /// The racks in which the unit is local.
     pub(super) near: Near,
 }
 
-/// Exchanges lots among their owners. Everyone has as many as before, and as much as possible is near.
+/// Swaps units between their owners to maximize locality. Every member keeps the same number of units.
 pub(super) fn exchange(lots: &mut [Lot], racks: &Racks<'_>) {
     if lots.windows(2).all(|pair| pair[0].near == pair[1].near) {
         return;
@@ -49,14 +50,14 @@ pub(super) fn exchange(lots: &mut [Lot], racks: &Racks<'_>) {
     hand_out(lots, market.racks(), racks);
 }
 
-/// Gives what has come to each rack to those of its members who gave something away, as many as they gave:
-/// to whom had it before if possible, or else to the first of them.
+/// Distributes the units that moved into each rack among the rack's members, so that each member receives as many as it
+/// gave away. A unit goes to its previous owner if possible, and otherwise to the first member with room.
 fn hand_out(lots: &mut [Lot], now_in: impl Iterator<Item = Rack>, racks: &Racks<'_>) {
     let came = lots.iter_mut().zip(now_in);
     let mut came: Vec<(&mut Lot, Rack)> = came
         .filter(|(lot, rack)| racks.of_member(lot.owner) != *rack)
         .collect();
-    // How many each of a rack's members gave away.
+    // For each rack, the number of units that each of its members gave away.
     let mut room: Vec<BTreeMap<Place, usize>> = vec![BTreeMap::new(); racks.count()];
     for (lot, _) in &came {
         *room[racks.of_member(lot.owner)].entry(lot.owner).or_default() += 1;
@@ -75,7 +76,7 @@ fn hand_out(lots: &mut [Lot], now_in: impl Iterator<Item = Rack>, racks: &Racks<
     }
 }
 
-/// Gives a lot to a member that has room.
+/// Assigns a unit to a member that has room for it.
 fn give(lot: &mut Lot, to: Place, room: &mut BTreeMap<Place, usize>) {
     lot.owner = to;
     if let Some(left) = room.get_mut(&to) {

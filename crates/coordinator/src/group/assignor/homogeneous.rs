@@ -1,10 +1,10 @@
-//! `uniform` where all members subscribe to the same topics: all partitions are alike then, and only their
-//! number counts.
+//! The `uniform` assignor for groups whose members all subscribe to the same topics. Partitions are then
+//! interchangeable, and only their number matters.
 //!
-//! Members keep what they have up to their share; what is beyond it, and what nobody had, goes to those who
-//! have less. Where partitions do not divide evenly, the larger shares go to who had most: no assignment
-//! in balance moves fewer partitions. (Kafka gives them to whom it meets first; the balance is the same.)
-//! With racks, members then exchange partitions as long as that brings more of them near.
+//! Members keep their current partitions up to their quota. Excess and unassigned partitions go to the members below
+//! their quota. If the partitions do not divide evenly, the larger quotas go to the members that had the most
+//! partitions, so no balanced assignment moves fewer partitions. (Kafka gives them to the first members that it visits,
+//! with the same balance.) If members have racks, they then swap partitions for as long as that improves locality.
 
 use std::{
     cmp::Reverse,
@@ -23,7 +23,7 @@ use crate::group::{
     topics::{TopicView, TopicsView},
 };
 
-/// Members in the order of their ids, which all subscribe to `subscribed`.
+/// Assigns the `subscribed` topics to `members`, which are sorted by member id and all subscribe to these topics.
 pub(super) fn assign(
     members: &[MemberSpec<'_>],
     subscribed: &BTreeSet<TopicId>,
@@ -42,7 +42,7 @@ pub(super) fn assign(
                 .assigned
                 .iter()
                 .flat_map(|(&topic, partitions)| partitions.iter().map(move |&partition| (topic, partition)));
-            // What is not subscribed to or not there any more, or taken by an earlier member, is not free.
+            // A partition is not free if it is unsubscribed, deleted, or already kept by an earlier member.
             had.filter(|partition| free.remove(partition)).collect()
         })
         .collect();
@@ -71,7 +71,7 @@ pub(super) fn assign(
     ids.zip(assignments).collect()
 }
 
-/// How many partitions each member is to have: they sum up to `total` and differ by one at most.
+/// Returns each member's quota of partitions. The quotas add up to `total` and differ by at most one.
 fn shares(total: usize, kept: &[Vec<TopicPartition>]) -> Vec<usize> {
     let (least, larger) = (total / kept.len(), total % kept.len());
     let mut by_size: Vec<usize> = (0..kept.len()).collect();

@@ -1,42 +1,41 @@
-//! Finds trades of partitions between racks, in rings, until none brings more partitions near their consumers.
+//! Finds cyclic swaps of partitions between racks, until no cycle makes more partitions local to their consumers.
 //!
-//! **How rings are found.** Every rack has a price. An offer *pays* if it gains more than the price of the rack
-//! that gets is above that of the rack that gives; then the price of the one that gets rises until it pays no
-//! more. Once no offer pays, no ring gains anything, for around a ring the differences of prices add up to
-//! nothing. Until then, who raised whose price leads to the rings: a rack that offers what pays to another
-//! one, whose price is behind its own, closes one. And that ring gains: prices never fall, so each is at most
-//! what the rack before and its offer make it, and one of them is less. (This is Bellman's and Ford's search
-//! for the best ways, from everywhere at once; prices are what the ways gain.)
+//! **Finding cycles.** This is a multi-source Bellman-Ford search. Every rack has a *price*, which is the gain of the
+//! best known path to it. An *offer* is a unit that one rack can pass to another. An offer *pays* if its gain exceeds
+//! the receiving rack's price minus the giving rack's price. The receiving rack's price then rises until the offer no
+//! longer pays. Once no offer pays, no cycle has a gain, because the price differences around a cycle add up to zero.
+//! Until then, the predecessor links (`raised_by`) reveal the cycles: a rack closes one when it has a paying offer for
+//! one of its own predecessors. Such a cycle has a positive gain. Prices never fall, so each price is at most the
+//! predecessor's price plus the offer's gain, and one price is lower than that.
 //!
-//! A ring is turned for as long as it gains. Then the search goes on with the prices as they are: only the
-//! racks of the ring have other offers now, and they are asked again, as are those whose prices rise.
+//! A cycle is applied repeatedly for as long as it has a gain. The search then continues with the current prices. Only
+//! the racks in the cycle have different offers now, so they are scanned again, as are the racks whose prices rise.
 //!
-//! **What it costs.** To ask a rack is one look at its best offer to each of the others. Offers are kept in
-//! heaps: what a lot offers is put there when it comes to a rack, and dropped when it comes up after the lot
-//! has left. So a move costs as many heaps as there are racks where the lot is near, and the logarithm of
-//! what is in them.
+//! **Cost.** Scanning a rack examines its best offer to each other rack. Offers are kept in heaps. A unit's offers are
+//! pushed when it enters a rack, and are dropped lazily when they reach the top after the unit has left. A move
+//! therefore costs one logarithmic heap operation for each rack in which the unit is local.
 
 use std::collections::{BTreeMap, BinaryHeap};
 
 use super::racks::Rack;
 
-/// A lot that a rack can give to another one. The greatest is the best.
+/// A unit that one rack can pass to another. The greatest offer is the best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Offer {
-    /// What the lot is worth more there than here.
+    /// The unit's value in the receiving rack minus its value in the current rack.
     gain: i64,
-    /// Of two that gain as much, the last: what is owned in a range stays one for longer.
+    /// Breaks ties in favor of the last unit, which keeps ranges contiguous for longer.
     lot: LotNumber,
 }
 
-/// A lot's place among those that were added.
+/// A unit's index, in the order in which the units were added.
 type LotNumber = usize;
 
 #[derive(Debug)]
 struct Lot {
-    /// Where it is now.
+    /// The rack that currently has the unit.
     rack: Rack,
-    /// By racks, and more than nothing there; nothing elsewhere.
+    /// The unit's value by rack. It is positive in the listed racks and zero in all others.
     worth: BTreeMap<Rack, i64>,
 }
 
@@ -46,27 +45,27 @@ impl Lot {
     }
 }
 
-/// What a rack offers, the best first. Some of it may have left the rack.
+/// A rack's offers, best first. The heaps may still contain units that have left the rack.
 #[derive(Clone, Debug)]
 struct Stall {
-    /// Every lot, as if it were worth nothing elsewhere.
+    /// Every unit, valued as if it were worth nothing in any other rack.
     to_any: BinaryHeap<Offer>,
-    /// By racks, the lots that are worth something there.
+    /// For each receiving rack, the units that have a positive value there.
     to: Vec<BinaryHeap<Offer>>,
 }
 
-/// Racks with their lots, and how far they are with exchanging them.
+/// The state of the search: the racks, their units and their prices.
 #[derive(Debug)]
 pub(super) struct Market {
     lots: Vec<Lot>,
-    /// By racks, as what follows.
+    /// Indexed by rack, like the fields below.
     stalls: Vec<Stall>,
     prices: Vec<i64>,
-    /// Whose offer made the price what it is, while that rack has the same offers.
+    /// The rack whose offer set this rack's price. It is cleared when that rack's offers change.
     raised_by: Vec<Option<Rack>>,
-    /// Whether any of its offers may pay.
+    /// Whether the rack may have a paying offer and must be scanned.
     may_pay: Vec<bool>,
-    /// How many offers have been looked at.
+    /// The number of offers examined so far.
     looks: u64,
 }
 
@@ -86,10 +85,10 @@ impl Market {
         }
     }
 
-    /// Adds a lot that is in this rack. It is near in those, with so many partitions; if its owner has kept
-    /// it, its home is where it is.
+    /// Adds a unit that is currently in `rack`. `near` lists the racks in which it is local, with the number of local
+    /// partitions. `is_kept` says that the unit is still with its previous owner, which makes `rack` its home rack.
     pub(super) fn add(&mut self, rack: Rack, near: &[(Rack, u32)], is_kept: bool) {
-        // One partition that is near is worth more than all that a ring can take home.
+        // One local partition outweighs all the units that a cycle could return to their home racks.
         let unit = self.stalls.len() as i64 + 1;
         let near = near
             .iter()
@@ -102,9 +101,9 @@ impl Market {
         self.put(self.lots.len() - 1, rack);
     }
 
-    /// Has racks exchange lots until no ring gains anything.
+    /// Swaps units between racks until no cycle has a gain.
     ///
-    /// Returns how many offers were looked at, which is what it costs.
+    /// Returns the number of offers examined, as a measure of the cost.
     pub(super) fn settle(&mut self) -> u64 {
         while self.may_pay.contains(&true) {
             for rack in 0..self.may_pay.len() {
@@ -116,12 +115,12 @@ impl Market {
         self.looks
     }
 
-    /// Where each lot is, in the order in which they were added.
+    /// Returns each unit's rack, in the order in which the units were added.
     pub(super) fn racks(&self) -> impl Iterator<Item = Rack> {
         self.lots.iter().map(|lot| lot.rack)
     }
 
-    /// Puts a lot into a rack, with all that it offers from there.
+    /// Moves a unit into a rack and pushes its offers from there.
     fn put(&mut self, number: LotNumber, rack: Rack) {
         let lot = &mut self.lots[number];
         lot.rack = rack;
@@ -137,7 +136,7 @@ impl Market {
         }
     }
 
-    /// A rack's best offer to another one; `None` if it has nothing.
+    /// Returns the best offer from one rack to another, or `None` if the rack has no units.
     fn best(&mut self, from: Rack, to: Rack) -> Option<Offer> {
         self.looks += 1;
         let stall = &mut self.stalls[from];
@@ -154,7 +153,7 @@ impl Market {
         to_any.max(to_this)
     }
 
-    /// Raises the prices of racks to which this one's offers pay, or turns the first ring that is found.
+    /// Raises the price of each rack for which `from` has a paying offer, or applies the first cycle that it finds.
     fn ask(&mut self, from: Rack) {
         let raised = std::iter::successors(Some(from), |&rack| self.raised_by[rack]);
         let raised: Vec<Rack> = raised.collect();
@@ -175,7 +174,7 @@ impl Market {
         }
     }
 
-    /// Turns a ring for as long as it gains something: each of the racks gives to the next one.
+    /// Applies a cycle for as long as it has a gain. Each rack passes one unit to the next.
     fn turn(&mut self, ring: Vec<Rack>) {
         while let Some(lots) = self.lots_of(&ring) {
             for (step, lot) in lots.into_iter().enumerate() {
@@ -190,7 +189,7 @@ impl Market {
         }
     }
 
-    /// What each rack of a ring is to give, if that gains something.
+    /// Returns the unit that each rack in a cycle should pass on, or `None` if the cycle has no gain.
     fn lots_of(&mut self, ring: &[Rack]) -> Option<Vec<LotNumber>> {
         let mut gain = 0;
         let mut lots = Vec::with_capacity(ring.len());

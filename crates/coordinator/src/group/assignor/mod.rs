@@ -1,13 +1,12 @@
-//! Assignors of the KIP-848 protocol: who of a group's members is to have which partitions.
+//! The server-side assignors of the KIP-848 protocol, which decide the partitions that each member should own.
 //!
-//! An assignor is a function: members with what they subscribe to and what they were to have until now,
-//! and the topics, to what each is to have from now on. Each partition of each subscribed topic goes to
-//! exactly one subscriber. How members get there without two of them owning a partition at a time is not
-//! its business.
+//! An assignor is a pure function. It takes the topics and the members, with their subscriptions and previous target
+//! assignments, and returns each member's new target assignment. Each partition of a subscribed topic goes to exactly
+//! one subscriber. Reconciliation, not the assignor, ensures that no partition has two owners at once.
 //!
-//! Both prefer partitions with a replica in the member's rack, where that makes nobody's share larger or
-//! smaller ([`racks`]). (Kafka's `uniform` did so in 3.7, its `range` never; 4.x has racks for assignors of
-//! one's own.)
+//! Both assignors prefer partitions with a replica in the member's rack, as long as no member's number of partitions
+//! changes ([`racks`]). (Kafka's `uniform` did this in 3.7, and its `range` never did. Kafka 4.x exposes racks to
+//! custom assignors.)
 
 mod exchange;
 mod homogeneous;
@@ -27,57 +26,57 @@ use super::{
     topics::TopicsView,
 };
 
-/// Partitions by their topics. A topic without partitions is not in it.
+/// Partitions by topic id. Topics without partitions are omitted.
 pub type Assignment = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 
 type TopicPartition = (TopicId, PartitionIndex);
 
-/// A member's place in the order in which an assignor looks at them.
+/// A member's index in the assignor's sorted list of members.
 type Place = usize;
 
-/// One member, as far as assigning is concerned.
+/// An assignor's input for one member.
 #[derive(Clone, Copy, Debug)]
 pub struct MemberSpec<'a> {
-    /// Its id; no two members of a problem have the same.
+    /// The member id, which is unique within the group.
     pub member: &'a MemberId,
-    /// Its `group.instance.id`, if it is static.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<&'a InstanceId>,
-    /// Where it says that it stands (`client.rack`).
+    /// The member's `client.rack`.
     pub rack: Option<&'a str>,
-    /// What it subscribes to, patterns resolved. Topics that are not in the problem's view count for nothing.
+    /// The subscribed topics, with patterns resolved. Topics that are missing from the topics view are ignored.
     pub topics: &'a BTreeSet<TopicId>,
-    /// What it was to have until now.
+    /// The member's previous target assignment.
     pub assigned: &'a Assignment,
 }
 
-/// What an assignor is asked.
+/// The input of an assignor.
 #[derive(Clone, Debug)]
 pub struct Problem<'a> {
-    /// The group's members, in any order: it has no influence on the answer.
+    /// The group's members. Their order does not affect the result.
     pub members: Vec<MemberSpec<'a>>,
     /// The cluster's topics.
     pub topics: &'a TopicsView,
 }
 
-/// The assignors that the coordinator has, by Kafka's names.
+/// The coordinator's built-in assignors, with Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AssignorKind {
-    /// As many partitions for each as for any other, and as few moves as that allows.
+    /// Balances the number of partitions across members, with as few moves as possible.
     Uniform,
-    /// A range of each topic for each member; the same range of topics with as many partitions.
+    /// Gives each member a range of each topic. Topics with the same partition count are split identically.
     Range,
 }
 
 impl AssignorKind {
-    /// All of them; the first is what a group has that asks for none.
+    /// All assignors. The first is the default for groups that request none.
     pub const ALL: [Self; 2] = [Self::Uniform, Self::Range];
 
-    /// The assignor of this name.
+    /// Returns the assignor with this name.
     pub fn by_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 
-    /// Its name on the wire and in `group.consumer.assignors`.
+    /// Returns the name used on the wire and in `group.consumer.assignors`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -85,7 +84,7 @@ impl AssignorKind {
         }
     }
 
-    /// What each member is to have; every member of the problem is in the answer.
+    /// Computes the target assignment. The result has an entry for every member.
     pub fn assign(self, problem: &Problem<'_>) -> BTreeMap<MemberId, Assignment> {
         match self {
             Self::Uniform => uniform::assign(problem),

@@ -1,12 +1,12 @@
-//! Racks: which members stand near which partitions.
+//! Rack awareness: which partitions are local to which members.
 //!
-//! A partition is near a member if one of its replicas is in the member's rack, as in KIP-881. All replicas
-//! count, in sync or not and led from there or not: groups do not assign anew when those change.
+//! A partition is local to a member if one of its replicas is in the member's rack, as in KIP-881. All replicas count,
+//! whether or not they are in sync or the leader, because groups do not rebalance on ISR or leader changes.
 //!
-//! Racks come second. An assignor first gives everyone what it would without them, and then has what they
-//! were given exchanged ([`exchange`](super::exchange)): everyone has as many partitions as before, and more
-//! of them near. So a group without racks is assigned as if there were none, at the same cost, and one whose
-//! partitions are all near the same members gets the same.
+//! Locality ranks below balance. An assignor first ignores racks and then swaps partitions between members
+//! ([`exchange`](super::exchange)), which improves locality without changing any member's number of partitions. A group
+//! without racks therefore pays nothing for this feature. A group whose partitions are all local to the same members
+//! gets the same assignment as it would without racks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,19 +16,19 @@ use std::{
 use super::{MemberSpec, Place};
 use crate::group::topics::TopicView;
 
-/// The number of a rack in [`Racks`].
+/// A rack's index in [`Racks`].
 pub(super) type Rack = usize;
 
-/// The racks that both members and replicas are in.
+/// The racks that contain both members and replicas.
 #[derive(Debug)]
 pub(super) struct Racks<'p> {
     numbers: BTreeMap<&'p str, Rack>,
-    /// By the members' places. The number after the last rack's is that of all who are near nothing.
+    /// Each member's rack, by member index. Members without any local partition share the index after the last rack.
     of_members: Vec<Rack>,
 }
 
 impl<'p> Racks<'p> {
-    /// `None` when no member is near any partition of these topics.
+    /// Indexes the racks. Returns `None` if no partition of these topics is local to any member.
     pub(super) fn of<'t>(
         members: &[MemberSpec<'p>],
         topics: impl Iterator<Item = &'t TopicView>,
@@ -58,17 +58,17 @@ impl<'p> Racks<'p> {
         Some(Self { numbers, of_members })
     }
 
-    /// How many numbers there are.
+    /// Returns the number of rack indexes, including the one for members without local partitions.
     pub(super) fn count(&self) -> usize {
         self.numbers.len() + 1
     }
 
-    /// Where a member stands.
+    /// Returns a member's rack.
     pub(super) fn of_member(&self, place: Place) -> Rack {
         self.of_members[place]
     }
 
-    /// Where replicas in these racks are near, each once.
+    /// Returns the index of each known rack among these replica racks, without duplicates.
     pub(super) fn near(&self, replicas: &BTreeSet<Arc<str>>) -> impl Iterator<Item = Rack> {
         replicas
             .iter()

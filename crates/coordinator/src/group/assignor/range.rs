@@ -1,14 +1,14 @@
-//! `range`: the partitions of each topic in as many ranges as the topic has subscribers.
+//! The `range` assignor, which splits each topic's partitions into one range per subscriber.
 //!
-//! Ranges go out in the order of the members, static ones by their instance ids first: a static member
-//! that comes back under another member id has what it had. The first ranges of a topic are longer by one
-//! where its partitions do not divide evenly. Topics with the same subscribers and as many partitions are
-//! therefore cut alike, and a member has the same partitions of each of them.
+//! Ranges are assigned in member order. Static members come first, sorted by instance id, so a static member that
+//! returns with a new member id gets the same partitions. If a topic's partitions do not divide evenly, the first
+//! ranges are longer by one. Topics with the same subscribers and partition count are therefore split identically, and
+//! a member gets the same partition numbers of each.
 //!
-//! With racks, members exchange partitions of a topic for others of it, as long as that brings more of them
-//! near: the shares are as long as before, though not ranges any more. Topics that are cut alike stay alike:
-//! a partition goes with its namesakes, to where most of them are near. (Kafka's consumers look only for
-//! places where all of them are: KIP-881.)
+//! If members have racks, they swap partitions within a topic for as long as that improves locality. The shares keep
+//! their sizes but are no longer contiguous. Co-partitioned topics stay co-partitioned: partitions with the same number
+//! move together, to the rack in which most of them are local. (Kafka's consumers only consider racks in which all of
+//! them are local: KIP-881.)
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use super::{
 };
 use crate::group::{ids::MemberId, topics::TopicView};
 
-/// Topics that the same members subscribe to.
+/// A set of topics that have the same subscribers.
 struct Subscribed<'p> {
     by: Vec<Place>,
     topics: Vec<&'p TopicView>,
@@ -54,14 +54,14 @@ pub(super) fn assign(problem: &Problem<'_>) -> BTreeMap<MemberId, Assignment> {
     ids.zip(assignments).collect()
 }
 
-/// Static members by their instance ids, then the others by their member ids.
+/// Sorts the members: static members by instance id, then dynamic members by member id.
 fn in_order<'p>(problem: &Problem<'p>) -> Vec<MemberSpec<'p>> {
     let mut members = problem.members.clone();
     members.sort_unstable_by_key(|member| (member.instance.is_none(), member.instance, member.member));
     members
 }
 
-/// All topics that are there, by their subscribers.
+/// Groups the existing subscribed topics by their set of subscribers.
 fn subscribed<'p>(problem: &Problem<'p>, members: &[MemberSpec<'p>]) -> Vec<Subscribed<'p>> {
     let views = |topics: Vec<TopicId>| -> Vec<&'p TopicView> {
         let views = topics.into_iter().filter_map(|id| problem.topics.topic_by_id(id));
@@ -90,7 +90,7 @@ fn subscribed<'p>(problem: &Problem<'p>, members: &[MemberSpec<'p>]) -> Vec<Subs
     subscribed.collect()
 }
 
-/// Who has each of so many partitions: ranges, the first ones longer where it does not come out even.
+/// Splits the partitions into ranges and returns each partition's owner. The first ranges take the remainder.
 fn cut(partitions: usize, subscribers: &[Place]) -> Vec<Place> {
     let (length, longer) = (partitions / subscribers.len(), partitions % subscribers.len());
     let ranges = subscribers.iter().enumerate().flat_map(|(number, &place)| {
@@ -100,7 +100,7 @@ fn cut(partitions: usize, subscribers: &[Place]) -> Vec<Place> {
     ranges.collect()
 }
 
-/// Has partitions exchanged, those of the same number of all these topics together.
+/// Swaps partitions to improve locality. Partitions with the same number in these topics move together.
 fn bring_near(owners: &mut [Place], topics: &[&TopicView], racks: &Racks<'_>) {
     let lots = owners.iter().enumerate().map(|(partition, &owner)| {
         let mut near: BTreeMap<Rack, u32> = BTreeMap::new();
@@ -122,11 +122,11 @@ fn bring_near(owners: &mut [Place], topics: &[&TopicView], racks: &Racks<'_>) {
     }
 }
 
-/// The partitions of each who has any.
+/// Groups the partitions by owner.
 fn shares(owners: &[Place]) -> BTreeMap<Place, BTreeSet<PartitionIndex>> {
     let mut shares: BTreeMap<Place, BTreeSet<PartitionIndex>> = BTreeMap::new();
     for (partition, &owner) in owners.iter().enumerate() {
-        // Metadata numbers partitions in 31 bits.
+        // Partition indexes in the metadata fit in 31 bits.
         let partition = PartitionIndex(partition as i32);
         shares.entry(owner).or_default().insert(partition);
     }

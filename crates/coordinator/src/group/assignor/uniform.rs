@@ -1,18 +1,17 @@
-//! `uniform`: as many partitions for each member as its subscription allows, and as few moves as that
-//! takes.
+//! The `uniform` assignor, which balances the members as evenly as their subscriptions allow, with few moves.
 //!
-//! Where members subscribe to different topics:
-//! 1. Members keep what they have of topics that they still subscribe to.
-//! 2. What nobody has goes, topic by topic, to the subscriber with the fewest partitions; topics that give
-//!    each of their subscribers most come first, so that the others can even out what they leave.
-//! 3. Topic by topic and over again, partitions move from the subscriber with most to the one with fewest,
-//!    until no single move of a partition makes things more even (or [`PASSES`] are over).
+//! If members subscribe to different topics, it works in three steps:
+//! 1. Members keep their partitions of the topics that they still subscribe to.
+//! 2. Unassigned partitions go, topic by topic, to the subscriber with the fewest partitions. Topics with the most
+//!    partitions per subscriber come first, so that the other topics can even out the result.
+//! 3. Partitions move, topic by topic, from the most loaded subscriber to the least loaded one. This repeats until no
+//!    single move improves the balance, or for at most [`PASSES`] passes.
 //!
-//! Every topic's subscribers then differ by one partition at most, but for those that have none of that
-//! topic to give. Chains of moves over several topics are not looked for, as in Kafka.
+//! The loads of a topic's subscribers then differ by at most one, except for subscribers that have no partition of the
+//! topic to give away. As in Kafka, chains of moves across several topics are not considered.
 //!
-//! With racks, members then exchange partitions of topics with the same subscribers, as long as that brings
-//! more of them near. Nobody has more or fewer for it, so there is nothing to even out afterwards.
+//! If members have racks, they then swap partitions among topics with the same subscribers for as long as that improves
+//! locality. Swaps do not change any member's load, so the assignment stays balanced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,8 +25,8 @@ use super::{
 };
 use crate::group::{ids::MemberId, topics::TopicsView};
 
-/// How often step 3 goes through all topics. Subscriptions that do not overlap or are equal take one pass
-/// and another that finds nothing; each further one of the others about halves what is uneven.
+/// The maximum number of passes over all topics in step 3. Disjoint or identical subscriptions need one pass, plus one
+/// that finds nothing to move. For other subscriptions, each pass roughly halves the imbalance.
 pub(super) const PASSES: usize = 16;
 
 pub(super) fn assign(problem: &Problem<'_>) -> BTreeMap<MemberId, Assignment> {
@@ -47,7 +46,7 @@ pub(super) fn assign(problem: &Problem<'_>) -> BTreeMap<MemberId, Assignment> {
     }
 }
 
-/// Who of the members had each partition: the first of them, where several say that they did.
+/// Returns each partition's previous owner. If several members claim a partition, the first one wins.
 pub(super) fn former_owners(members: &[MemberSpec<'_>]) -> BTreeMap<TopicPartition, Place> {
     let mut owners = BTreeMap::new();
     for (place, member) in members.iter().enumerate() {
@@ -60,7 +59,7 @@ pub(super) fn former_owners(members: &[MemberSpec<'_>]) -> BTreeMap<TopicPartiti
     owners
 }
 
-/// Has partitions exchanged that any of their owners may have.
+/// Swaps partitions to improve locality. Every owner must be eligible for every one of these partitions.
 pub(super) fn bring_near(
     owned: &mut [(TopicPartition, Place)],
     former: &BTreeMap<TopicPartition, Place>,
@@ -86,25 +85,25 @@ pub(super) fn bring_near(
     }
 }
 
-/// One topic that somebody subscribes to.
+/// A topic with at least one subscriber.
 struct Topic {
     id: TopicId,
     subscribers: Vec<Place>,
-    /// Who has each partition.
+    /// Each partition's owner.
     owners: Vec<Option<Place>>,
 }
 
 impl Topic {
-    /// Its partitions with their owners, once all are handed out.
+    /// Returns the partitions with their owners. All partitions must be assigned.
     fn owned(&self) -> impl Iterator<Item = (TopicPartition, Place)> {
         self.owners.iter().enumerate().map(move |(index, owner)| {
             let owner = owner.expect("every partition was handed out");
-            // Metadata numbers partitions in 31 bits.
+            // Partition indexes in the metadata fit in 31 bits.
             ((self.id, PartitionIndex(index as i32)), owner)
         })
     }
 
-    /// Orders topics by partitions for each subscriber, most first, then by subscribers, fewest first.
+    /// Orders topics by partitions per subscriber, descending, and then by number of subscribers, ascending.
     fn order(&self, other: &Self) -> std::cmp::Ordering {
         let cross = |one: &Self, other: &Self| one.owners.len() as u64 * other.subscribers.len() as u64;
         cross(other, self)
@@ -114,7 +113,7 @@ impl Topic {
     }
 }
 
-/// The assignment as it grows.
+/// An assignment under construction.
 pub(super) struct Table {
     topics: Vec<Topic>,
     /// How many partitions each member has.
@@ -122,7 +121,7 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// Nobody has anything yet. `members` are those of the problem, in the order of their ids.
+    /// Creates an empty assignment. `members` are the members of `problem`, sorted by member id.
     pub(super) fn new(problem: &Problem<'_>, members: &[MemberSpec<'_>]) -> Self {
         let mut subscribers: BTreeMap<TopicId, Vec<Place>> = BTreeMap::new();
         for (place, member) in members.iter().enumerate() {
@@ -148,7 +147,7 @@ impl Table {
         }
     }
 
-    /// Step 1.
+    /// Step 1: lets members keep their partitions of the topics that they still subscribe to.
     pub(super) fn keep(&mut self, members: &[MemberSpec<'_>]) {
         for topic in &mut self.topics {
             for &place in &topic.subscribers {
@@ -157,7 +156,7 @@ impl Table {
                     let owner = usize::try_from(partition.get())
                         .ok()
                         .and_then(|index| topic.owners.get_mut(index));
-                    // Not a partition that is not there, and none that an earlier member has.
+                    // Skip partitions that no longer exist or that an earlier member has kept.
                     if let Some(owner @ None) = owner {
                         *owner = Some(place);
                         self.loads[place] += 1;
@@ -167,7 +166,7 @@ impl Table {
         }
     }
 
-    /// Step 2.
+    /// Step 2: gives each unassigned partition to the least loaded subscriber.
     pub(super) fn hand_out(&mut self) {
         let loads = &mut self.loads;
         for topic in self
@@ -189,7 +188,7 @@ impl Table {
         }
     }
 
-    /// Step 3; true when no single move makes things more even any more.
+    /// Step 3: moves partitions to even out the loads. Returns true if no single move can improve the balance further.
     pub(super) fn balance(&mut self, passes: usize) -> bool {
         for _ in 0..passes {
             let mut moved = false;
@@ -203,7 +202,7 @@ impl Table {
         false
     }
 
-    /// Has partitions exchanged within topics that have the same subscribers.
+    /// Swaps partitions among topics with the same subscribers to improve locality.
     pub(super) fn bring_near(&mut self, members: &[MemberSpec<'_>], view: &TopicsView) {
         let topics = self.topics.iter().filter_map(|topic| view.topic_by_id(topic.id));
         let Some(racks) = Racks::of(members, topics) else {
@@ -240,9 +239,9 @@ impl Table {
     }
 }
 
-/// Moves partitions of one topic from who has most to who has fewest; whether any was moved.
+/// Moves partitions of one topic from the most loaded to the least loaded subscriber. Returns whether any moved.
 ///
-/// Each move makes the sum of the squares of the loads smaller: it ends.
+/// The loop terminates because each move reduces the sum of the squared loads.
 fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> bool {
     let by_load: Vec<(usize, Place)> = topic
         .subscribers

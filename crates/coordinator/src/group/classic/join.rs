@@ -1,4 +1,4 @@
-//! JoinGroup: who is let in, who is told to come again, and when that means a rebalance.
+//! JoinGroup handling: admitting members, requiring a member id, and triggering rebalances.
 
 use std::sync::Arc;
 
@@ -19,12 +19,12 @@ use crate::group::{
     timers::TimerKey,
 };
 
-/// From which version on a new dynamic member is first given an id and joins with it (KIP-394).
+/// The first version in which a new dynamic member must obtain a member id and then rejoin with it (KIP-394).
 const MEMBER_ID_REQUIRED: i16 = 4;
-/// From which version on a leader can be told not to assign anew (KIP-814).
+/// The first version in which the leader can be told to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT: i16 = 9;
 
-/// One JoinGroup as it is worked on.
+/// A JoinGroup request that is being handled.
 #[derive(Debug)]
 pub(in super::super) struct Join<'a> {
     pub(in super::super) caller: &'a Caller,
@@ -40,13 +40,13 @@ impl Join<'_> {
         fx.answer_now(self.token, reply);
     }
 
-    /// The id for a member that has none.
+    /// Generates an id for a member that has none.
     pub(in super::super) fn fresh_member_id(&self) -> MemberId {
         let instance_id = self.body.group_instance_id.as_deref();
         MemberId::fresh(&self.caller.client_id, instance_id, self.fresh_member_id)
     }
 
-    /// Whether the member is first given an id and joins with that (KIP-394).
+    /// Whether the member must obtain a member id and then rejoin with it (KIP-394).
     pub(in super::super) fn is_to_come_again(&self) -> bool {
         let is_dynamic = self.body.group_instance_id.is_none();
         self.body.member_id.is_empty() && is_dynamic && self.caller.api_version >= MEMBER_ID_REQUIRED
@@ -60,13 +60,13 @@ impl Join<'_> {
     }
 }
 
-/// Whether a member says exactly what it said before, in the same order.
+/// Whether the request has exactly the member's current protocols and metadata, in the same order.
 fn says_the_same(member: &Member, protocols: &[JoinGroupRequestProtocol]) -> bool {
     member.protocols == supported(protocols)
 }
 
 impl ClassicGroup {
-    /// Answers a JoinGroup, or parks it until the group has its next generation.
+    /// Responds to a JoinGroup request, or parks it until the next generation is formed.
     pub(in super::super) fn join(&mut self, join: &Join<'_>, fx: &mut Effects<'_>) {
         let member_id = join.body.member_id.as_str();
         if !self.has_room_for(member_id, fx.config.group_max_size) {
@@ -81,7 +81,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Forgets someone who found no place, so that nobody waits for them.
+    /// Removes a member that was rejected because the group is full, so that the rebalance does not wait for it.
     fn turn_away(&mut self, member_id: &str, fx: &mut Effects<'_>) {
         let known = self.members.contains_key(member_id) || self.pending.contains(member_id);
         if known {
@@ -90,7 +90,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A member without an id.
+    /// Handles a JoinGroup request without a member id.
     fn join_anew(&mut self, join: &Join<'_>, fx: &mut Effects<'_>) {
         let instance_id = join.body.group_instance_id.as_deref();
         let fresh = join.fresh_member_id();
@@ -108,11 +108,11 @@ impl ClassicGroup {
         }
     }
 
-    /// A member with the id that it was given.
+    /// Handles a JoinGroup request with a member id.
     fn join_again(&mut self, join: &Join<'_>, fx: &mut Effects<'_>) {
         let member_id = MemberId::from(join.body.member_id.as_str());
         let instance_id = join.body.group_instance_id.as_deref();
-        // Ids are given out beforehand to dynamic members only: a static one is another.
+        // Only dynamic members receive an id in advance, so a static member cannot be the pending one.
         if instance_id.is_none() && self.pending.contains(&member_id) {
             self.add_joining(join, member_id, fx);
             return;
@@ -126,10 +126,10 @@ impl ClassicGroup {
             .get(&member_id)
             .is_some_and(|member| says_the_same(member, &join.body.protocols));
         match self.state {
-            // The answer to the first try may have been lost: say it again.
+            // The response to the first attempt may have been lost, so send it again.
             State::CompletingRebalance if same => self.answer_joined(join.token, &member_id, fx),
-            // A leader that joins again wants to assign anew, though it says the same: topics may
-            // have grown. Others just get the generation as it is.
+            // A leader that rejoins triggers a rebalance even with unchanged metadata, because topics may have gained
+            // partitions. Followers just receive the current generation.
             State::Stable if same && !self.is_leader(member_id.as_str()) => {
                 self.answer_joined(join.token, &member_id, fx);
             }
@@ -151,8 +151,8 @@ impl ClassicGroup {
         {
             initial.joined_since = true;
         }
-        // It cannot heartbeat while it waits, and a client that has gone cannot be told from one
-        // that is patient: it must come again before long, or is given up.
+        // A new member cannot heartbeat while it waits, so a dead client looks like a waiting one. It is removed unless
+        // it rejoins within this timeout.
         fx.start_session(&self.id, &member_id, fx.config.new_member_join_timeout_ms);
         self.add(Member {
             id: member_id,
@@ -170,7 +170,7 @@ impl ClassicGroup {
         self.rebalance(fx);
     }
 
-    /// A static member came back without its id: its process was restarted (KIP-345).
+    /// Handles a static member that rejoins without a member id because its process restarted (KIP-345).
     fn rejoin_static(
         &mut self,
         join: &Join<'_>,
@@ -184,7 +184,7 @@ impl ClassicGroup {
         self.update(new_id, join.body, join.parked(), fx);
         self.renew_session(new_id.as_str(), fx);
         match self.state {
-            // What it owned is kept for it, unless what it says now changes what all agree on.
+            // The member keeps its assignment, unless its new protocols change the group's selected protocol.
             State::Stable if self.vote() == self.protocol => {
                 if self.write_generation(self.state_since_ms, fx) {
                     self.answer_static(join, new_id, leader_before, fx);
@@ -194,13 +194,13 @@ impl ClassicGroup {
                 }
             }
             State::Stable => self.rebalance(fx),
-            // The leader was told the old id and assigns to it.
+            // The leader received the old member id and would assign partitions to that id.
             State::CompletingRebalance => self.prepare_rebalance(fx),
             State::PreparingRebalance { .. } | State::Empty => self.complete_join_if_ready(fx),
         }
     }
 
-    /// Lets a static member go on with what it had.
+    /// Responds to a static member that resumes with its existing assignment.
     fn answer_static(
         &mut self,
         join: &Join<'_>,
@@ -216,8 +216,8 @@ impl ClassicGroup {
         let reply = if join.caller.api_version >= SKIP_ASSIGNMENT {
             self.joined(member_id, leads).with_skip_assignment(leads)
         } else {
-            // An older client that finds itself the leader would assign anew, without a rebalance:
-            // it is shown the leader under the id that it no longer has.
+            // An older client that sees itself as the leader would compute an assignment outside a rebalance. Report
+            // the leader's old member id to prevent that.
             let leader = leader_before.as_ref().map(MemberId::to_wire);
             self.joined(member_id, false)
                 .with_leader(leader.unwrap_or_default())
@@ -231,7 +231,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A session ended: a member, or someone who was given an id, was not heard of for too long.
+    /// Handles the session timeout of a member or a pending member.
     pub(in super::super) fn session_expired(&mut self, member_id: &MemberId, fx: &mut Effects<'_>) {
         let silent = self
             .members
@@ -246,7 +246,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The time to join is up.
+    /// Handles the expiry of the join timer.
     pub(in super::super) fn join_time_is_up(&mut self, fx: &mut Effects<'_>) {
         let State::PreparingRebalance { initial } = &mut self.state else {
             return;

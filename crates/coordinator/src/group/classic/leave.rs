@@ -1,4 +1,4 @@
-//! LeaveGroup, and what members are told when this broker stops coordinating their group.
+//! LeaveGroup handling, and the rejection of parked requests when this broker stops coordinating a group.
 
 use kafka_protocol::messages::{
     LeaveGroupRequest, LeaveGroupResponse, leave_group_request::MemberIdentity,
@@ -13,10 +13,10 @@ use crate::group::{
     request::{GroupReply, ReplyToken},
 };
 
-/// From which version on several members can leave in one request (KIP-345).
+/// The first version in which several members can leave in one request (KIP-345).
 const BATCHED: i16 = 3;
 
-/// Who is to leave, in the form of all versions.
+/// Returns the leaving members of a request of any version.
 pub(in super::super) fn leaving(api_version: i16, body: &LeaveGroupRequest) -> Vec<MemberIdentity> {
     if api_version >= BATCHED {
         body.members.clone()
@@ -25,7 +25,7 @@ pub(in super::super) fn leaving(api_version: i16, body: &LeaveGroupRequest) -> V
     }
 }
 
-/// The answer about each that was to leave, in the form of the version.
+/// Builds the LeaveGroup response for this version from the per-member results.
 pub(in super::super) fn left(api_version: i16, members: Vec<(MemberIdentity, ErrorCode)>) -> GroupReply {
     let reply = LeaveGroupResponse::default();
     GroupReply::Leave(if api_version >= BATCHED {
@@ -43,7 +43,7 @@ pub(in super::super) fn left(api_version: i16, members: Vec<(MemberIdentity, Err
 }
 
 impl ClassicGroup {
-    /// Lets members go, each on its own; who stays shares anew.
+    /// Removes each leaving member independently, and rebalances the remaining members.
     pub(in super::super) fn leave(
         &mut self,
         api_version: i16,
@@ -86,7 +86,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Refuses everyone that waits.
+    /// Rejects all parked JoinGroup and SyncGroup requests.
     pub(in super::super) fn refuse_all_waiting(&mut self, error: ErrorCode, fx: &mut Effects<'_>) {
         for member in self.members.values_mut() {
             let named = member.id.clone();

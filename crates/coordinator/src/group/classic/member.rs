@@ -13,8 +13,8 @@ use super::super::{
     request::ReplyToken,
 };
 
-/// Copies, so that a member does not keep its whole request alive. Of two protocols of one name the
-/// first counts.
+/// Copies a request's protocols, so that the member does not keep the request buffer alive. If a name occurs twice, the
+/// first entry wins.
 pub(in super::super) fn supported(protocols: &[JoinGroupRequestProtocol]) -> Vec<SupportedProtocol> {
     let mut all: Vec<SupportedProtocol> = Vec::with_capacity(protocols.len());
     for protocol in protocols {
@@ -28,14 +28,14 @@ pub(in super::super) fn supported(protocols: &[JoinGroupRequestProtocol]) -> Vec
     all
 }
 
-/// A request that waits for the group.
+/// A JoinGroup or SyncGroup request whose response is delayed until the rebalance progresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Parked {
     pub(super) token: ReplyToken,
     pub(super) api_version: i16,
 }
 
-/// A member, from its first JoinGroup until it leaves or is given up.
+/// A member, from its first JoinGroup request until it leaves or is removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Member {
     pub(super) id: MemberId,
@@ -44,23 +44,23 @@ pub(super) struct Member {
     pub(super) client_host: Arc<str>,
     pub(super) rebalance_timeout_ms: i32,
     pub(super) session_timeout_ms: i32,
-    /// In the order in which the member prefers them; of a replayed member only the group's.
+    /// The supported protocols in order of preference. A replayed member has only the group's selected protocol.
     pub(super) protocols: Vec<SupportedProtocol>,
     pub(super) assignment: Bytes,
-    /// Whether it has not been in any generation yet: then it does not know its id and cannot
-    /// heartbeat, so its session ends even while it waits.
+    /// Whether the member has not been part of a generation yet. Such a member does not know its id and cannot
+    /// heartbeat, so its session can expire even while its request is parked.
     pub(super) is_new: bool,
     pub(super) awaiting_join: Option<Parked>,
     pub(super) awaiting_sync: Option<Parked>,
 }
 
-/// A timeout from the wire or the log; a negative one is none at all.
+/// Converts a timeout from a request or a record. A negative timeout becomes zero.
 pub(super) fn timeout(timeout_ms: i32) -> u64 {
     u64::try_from(timeout_ms).unwrap_or(0)
 }
 
 impl Member {
-    /// The member as the log has it: it waits for nothing, and heartbeats are expected of it.
+    /// Creates a member from its record. It has no parked requests and is expected to heartbeat.
     pub(super) fn replayed(record: &MemberMetadata, protocol: &Arc<str>) -> Self {
         Self {
             id: record.member_id.clone(),
@@ -80,8 +80,8 @@ impl Member {
         }
     }
 
-    /// Takes over what a later record says. What only memory has stays: the requests that wait, and
-    /// the protocols besides the group's if it still says the same under that.
+    /// Applies a newer record. In-memory state is kept: the parked requests, and the member's other protocols if its
+    /// metadata for the selected protocol is unchanged.
     pub(super) fn take_over(&mut self, record: &MemberMetadata, protocol: &Arc<str>) {
         let before = std::mem::replace(self, Self::replayed(record, protocol));
         if before.metadata(protocol) == record.subscription && !before.protocols.is_empty() {
@@ -92,7 +92,7 @@ impl Member {
         self.awaiting_sync = before.awaiting_sync;
     }
 
-    /// The member as the log will have it.
+    /// Converts the member to its stored form.
     pub(super) fn to_record(&self, protocol: &str) -> MemberMetadata {
         MemberMetadata {
             member_id: self.id.clone(),
@@ -106,7 +106,7 @@ impl Member {
         }
     }
 
-    /// What it says under a protocol; nothing under one that it does not support.
+    /// Returns the member's metadata for a protocol, or empty bytes if it does not support the protocol.
     pub(super) fn metadata(&self, protocol: &str) -> Bytes {
         self.protocols
             .iter()
@@ -118,12 +118,12 @@ impl Member {
         timeout(self.session_timeout_ms)
     }
 
-    /// Whether its silence means nothing, because it is the coordinator that owes it an answer.
+    /// Whether the member is exempt from its session timeout because it is waiting for the coordinator's response.
     pub(super) fn may_be_silent(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }
 
-    /// The member as DescribeGroups shows it; what it said and owns only under an agreed protocol.
+    /// Describes the member for DescribeGroups. Metadata and assignment are included only if `protocol` is given.
     pub(super) fn describe(&self, protocol: Option<&str>) -> DescribedGroupMember {
         let described = DescribedGroupMember::default()
             .with_member_id(self.id.to_wire())

@@ -1,4 +1,4 @@
-//! A classic group goes on as one of the KIP-848 protocol, or comes out of one.
+//! The classic group's side of an online upgrade to, or downgrade from, the KIP-848 protocol.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -20,25 +20,25 @@ use crate::group::{
 /// Why a classic group cannot become a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in super::super) enum NotConvertible {
-    /// What a member said or was assigned is not of the embedded consumer protocol.
+    /// A member's subscription or assignment is not valid in the embedded consumer protocol.
     Malformed,
-    /// The assignor tells members more than their partitions.
+    /// The assignor sends user data with its assignments.
     CustomAssignor,
 }
 
-/// A member that a classic group takes over from a consumer group.
+/// A member of a consumer group that is being downgraded to a classic group.
 #[derive(Clone, Debug)]
 pub(in super::super) struct FormerConsumerMember {
     pub(in super::super) id: MemberId,
     pub(in super::super) said: Arc<MemberSubscription>,
-    /// How long it may be silent, in milliseconds.
+    /// The session timeout, in milliseconds.
     pub(in super::super) session_timeout_ms: i32,
-    /// What it has, in the embedded protocol.
+    /// The member's current assignment, encoded in the embedded consumer protocol.
     pub(in super::super) assignment: Bytes,
 }
 
 impl FormerConsumerMember {
-    /// The member, with these protocols.
+    /// Converts it to a classic member with these protocols.
     fn member(&self, protocols: Vec<SupportedProtocol>) -> Member {
         Member {
             id: self.id.clone(),
@@ -56,7 +56,7 @@ impl FormerConsumerMember {
     }
 }
 
-/// The partitions of an assignment.
+/// Iterates over the partitions of an assignment.
 fn places(assignment: &Assignment) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
     assignment.iter().flat_map(|(topic, partitions)| {
         let topic = *topic;
@@ -70,14 +70,14 @@ impl ClassicGroup {
         self.generation
     }
 
-    /// What a consumer group would have of this one's members. Those that have not been in any generation
-    /// know nothing yet and have nothing.
+    /// Converts the members for an upgrade to a consumer group. Members that have not been part of a generation own
+    /// nothing and are skipped.
     ///
-    /// A member has what it was assigned, and what it said that it owns where nobody else has that: a
-    /// cooperative one keeps it while the group shares anew, and gives it up only when it is told to.
+    /// A member owns its assigned partitions, plus any partitions that it reported as owned and that no other member
+    /// has. A cooperative consumer keeps those during a rebalance and revokes them only when told to.
     ///
     /// # Errors
-    /// When a member cannot be understood, or would lose what only its assignor understands.
+    /// Fails if a member's metadata cannot be parsed, or if its assignor's user data would be lost.
     pub(in super::super) fn former_members(
         &self,
         view: &TopicsView,
@@ -98,7 +98,7 @@ impl ClassicGroup {
         Ok(former_members)
     }
 
-    /// What a member leaves, having what it was assigned; and what it said that it owns.
+    /// Converts one member with its assigned partitions. Also returns the partitions that it reported as owned.
     fn former_member(
         &self,
         member: &Member,
@@ -113,8 +113,8 @@ impl ClassicGroup {
         let subscription = said.and_then(|said| Subscription::read(&said.metadata));
         let subscription = subscription.ok_or(NotConvertible::Malformed)?;
         let assigned = embedded::read_assignment(&member.assignment).ok_or(NotConvertible::Malformed)?;
-        // The coordinator's assignments have none: an assignor that waits for some (as that of Kafka Streams
-        // does) would not understand them.
+        // Server-side assignments have no user data, so an assignor that expects it (such as the one in Kafka Streams)
+        // could not read them.
         if assigned.has_user_data {
             return Err(NotConvertible::CustomAssignor);
         }
@@ -139,7 +139,7 @@ impl ClassicGroup {
         Ok((former, embedded::identified(&subscription.owned, view)))
     }
 
-    /// Ends what is under way: whoever waits is to join again, and no timer runs any more.
+    /// Stops any rebalance in progress: tells parked members to rejoin, and cancels all timers.
     pub(in super::super) fn dissolve(&mut self, fx: &mut Effects<'_>) {
         self.refuse_all_waiting(ErrorCode::RebalanceInProgress, fx);
         for member_id in self.members.keys().chain(&self.pending) {
@@ -150,9 +150,9 @@ impl ClassicGroup {
         self.expect_no_syncs(fx);
     }
 
-    /// The group that is left when the last member of the KIP-848 protocol has gone. Those who go with it
-    /// are in its record like any member that leaves between two generations: a coordinator that takes over
-    /// before the next one misses them, and has everyone share anew.
+    /// Creates the classic group that remains when the last KIP-848 member leaves. The `going` members are included in
+    /// its record, like any member that leaves between two generations. If the coordinator fails over before the next
+    /// generation, their sessions expire and the group rebalances.
     pub(in super::super) fn from_consumer_group(
         id: GroupId,
         generation: GenerationId,
@@ -180,7 +180,7 @@ impl ClassicGroup {
         group
     }
 
-    /// Begins: writes the inherited generation down, lets go of who goes, and has all others share anew.
+    /// Starts a downgraded group: writes the inherited generation, removes the `going` members and starts a rebalance.
     pub(in super::super) fn begin(&mut self, going: &[FormerConsumerMember], fx: &mut Effects<'_>) {
         let fits = self.write_generation(Some(fx.now.wall_ms), fx);
         debug_assert!(fits, "asked before");

@@ -1,4 +1,4 @@
-//! One group of the classic protocol: members join, the leader assigns, all sync.
+//! A group that uses the classic protocol: members join, the leader assigns, and all members sync.
 //!
 //! ```text
 //!              first member joins              all joined, or time is up
@@ -10,10 +10,9 @@
 //!                                              └─────────────────────────────────── Stable
 //! ```
 //!
-//! A group without members, offsets and record is forgotten; Kafka calls what is not there `Dead`.
-//! Only two moments are written down: a generation that has its assignment, and a group that became
-//! empty. Whatever lies between is between the coordinator and the members that wait at it; after a
-//! failover they find out by an error and join again.
+//! A group without members, offsets or a record is removed; Kafka reports such a group as `Dead`. The group is written
+//! to the log at only two points: when a generation receives its assignment, and when the group becomes empty. The
+//! states in between exist only in memory. After a failover, the waiting members receive an error and rejoin.
 
 mod join;
 mod leave;
@@ -54,30 +53,30 @@ use super::{
     views::GroupKind,
 };
 
-/// What a group is doing.
+/// The state of a classic group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// It has no members; at most pending ones, and offsets.
+    /// The group has no members. It may have pending members and offsets.
     Empty,
-    /// Members are to join, those that are there and those that come.
+    /// The group is waiting for existing and new members to join.
     PreparingRebalance {
-        /// The delay of a group's first rebalance, while it goes on.
+        /// The initial rebalance delay, while it is running.
         initial: Option<InitialDelay>,
     },
-    /// There is a new generation; its members wait for what the leader assigns to them.
+    /// A new generation is formed, and its members are waiting for the leader's assignment.
     CompletingRebalance,
-    /// Every member has its assignment, or can ask for it.
+    /// Every member has its assignment or can fetch it.
     Stable,
 }
 
-/// How long the first rebalance of a group may still wait for more members (KIP-134).
+/// The remaining time for which a group's first rebalance may wait for more members (KIP-134).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct InitialDelay {
-    /// The wait that is under way.
+    /// The length of the current wait.
     pub(super) delay_ms: u64,
-    /// What is left after it.
+    /// The time that remains after the current wait.
     pub(super) remaining_ms: u64,
-    /// Whether someone joined since it began.
+    /// Whether a member joined during the current wait.
     pub(super) joined_since: bool,
 }
 
@@ -97,28 +96,29 @@ impl State {
 pub(super) struct ClassicGroup {
     id: GroupId,
     state: State,
-    /// Since when, in milliseconds since 1970; `None` where an old record did not say.
+    /// When the group entered this state, in milliseconds since 1970. `None` if an old record has no timestamp.
     state_since_ms: Option<i64>,
     generation: GenerationId,
-    /// Set by the first member and kept for good; `None` for a group that only has offsets.
+    /// The protocol type, which the first member sets and which outlives the members. `None` for a group that only has
+    /// offsets.
     protocol_type: Option<Arc<str>>,
-    /// What the members of this generation agreed on.
+    /// The protocol selected for this generation.
     protocol: Option<Arc<str>>,
     leader: Option<MemberId>,
     members: BTreeMap<MemberId, Member>,
     static_members: BTreeMap<InstanceId, MemberId>,
-    /// Ids that were given out with MEMBER_ID_REQUIRED, and not joined with yet.
+    /// Member ids that were returned with MEMBER_ID_REQUIRED and have not been used to join yet.
     pending: BTreeSet<MemberId>,
     /// Members of this generation that have not synced yet.
     pending_sync: BTreeSet<MemberId>,
-    /// The topics that members consume; `None` if that cannot be known.
+    /// The topics that the members subscribe to, or `None` if they cannot be determined.
     subscribed: Option<BTreeSet<Arc<str>>>,
-    /// What the log says of this group.
+    /// The group's latest record in the log.
     recorded: Option<Arc<GroupMetadata>>,
 }
 
 impl ClassicGroup {
-    /// A group of which nothing is known but its name.
+    /// Creates an empty group.
     pub(super) fn new(id: GroupId) -> Self {
         Self {
             id,
@@ -137,17 +137,17 @@ impl ClassicGroup {
         }
     }
 
-    /// What the log says of this group.
+    /// Returns the group's latest record in the log.
     pub(super) fn recorded(&self) -> Option<&Arc<GroupMetadata>> {
         self.recorded.as_ref()
     }
 
-    /// Whether nothing would be lost if this group were forgotten (its offsets aside).
+    /// Whether the group has no state worth keeping, apart from any offsets.
     pub(super) fn is_vacant(&self) -> bool {
         self.state == State::Empty && self.pending.is_empty() && self.recorded.is_none()
     }
 
-    /// Whether it may be deleted.
+    /// Whether the group is in the `Empty` state and may be deleted.
     pub(super) fn is_empty(&self) -> bool {
         self.state == State::Empty
     }
@@ -164,7 +164,7 @@ impl ClassicGroup {
         self.protocol_type.as_deref().unwrap_or_default()
     }
 
-    /// What the group's last record made of it, if it has not moved on: without what only memory has.
+    /// Returns a copy without the in-memory state, if the group has not changed since its last record.
     #[cfg(test)]
     pub(super) fn at_rest(&self) -> Option<Self> {
         let is_at_rest = matches!(self.state, State::Empty | State::Stable) && self.recorded.is_some();
@@ -181,7 +181,7 @@ impl ClassicGroup {
         (is_at_rest && self.waiting() == 0).then_some(group)
     }
 
-    /// How many requests wait for this group.
+    /// Returns the number of parked requests.
     pub(super) fn waiting(&self) -> usize {
         self.members
             .values()
@@ -191,11 +191,11 @@ impl ClassicGroup {
             .sum()
     }
 
-    /// Takes over what a record says: the only way to a finished generation or an emptied group, for
-    /// a request that completes it and for the log that is replayed.
+    /// Applies a group record. This is the only way to complete a generation or empty the group, both when handling
+    /// requests and when replaying the log.
     ///
-    /// Of members that are there already, what only memory has (the requests that wait, the
-    /// protocols besides the group's) stays.
+    /// Existing members keep their in-memory state: their parked requests, and their protocols other than the selected
+    /// one.
     pub(super) fn apply(&mut self, record: Option<Arc<GroupMetadata>>) {
         let Some(record) = record else {
             *self = Self::new(self.id.clone());
@@ -237,7 +237,7 @@ impl ClassicGroup {
         self.recorded = Some(record);
     }
 
-    /// The topics that all members together consume, as far as the coordinator can read them.
+    /// Returns the union of the members' subscribed topics, or `None` if the coordinator cannot parse them.
     fn topics_of_members(&self) -> Option<BTreeSet<Arc<str>>> {
         if !self.is_of_consumers() {
             return None;
@@ -251,12 +251,12 @@ impl ClassicGroup {
         Some(topics)
     }
 
-    /// Whether its members consume, rather than share other work.
+    /// Whether the group's protocol type is `consumer`.
     pub(super) fn is_of_consumers(&self) -> bool {
         self.protocol_type.as_deref() == Some(embedded::CONSUMER)
     }
 
-    /// Whether members consume a topic; if that cannot be known, consumers are taken to.
+    /// Whether any member subscribes to a topic. Consumers with unknown subscriptions are assumed to subscribe to it.
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed {
             Some(topics) => topics.contains(topic),
@@ -287,19 +287,18 @@ impl ClassicGroup {
             .with_group_type(StrBytes::from_static_str(GroupKind::Classic.name()))
     }
 
-    /// Ends the load: the members are expected to be heard of again.
+    /// Finishes loading by starting the members' session timers.
     pub(super) fn loaded(&mut self, fx: &mut Effects<'_>) {
         for member in self.members.values() {
             fx.start_session(&self.id, &member.id, member.session_timeout());
         }
-        // The limit became lower: whoever joins again first may stay.
+        // `group.max.size` was lowered. The members that rejoin first may stay.
         if self.members.len() > fx.config.group_max_size {
             self.prepare_rebalance(fx);
         }
     }
 
-    /// Whether an offset may be committed by whoever says to be that member in that generation;
-    /// commits of members keep their sessions alive.
+    /// Validates the member id and generation of an OffsetCommit request. A member's commit also renews its session.
     pub(super) fn check_commit(
         &self,
         body: &OffsetCommitRequest,
@@ -307,8 +306,7 @@ impl ClassicGroup {
     ) -> Result<(), ErrorCode> {
         let generation = body.generation_id_or_member_epoch;
         let instance_id = body.group_instance_id.as_deref();
-        // A consumer that manages its partitions itself, or an operator: only while nobody else is
-        // at it.
+        // Consumers with manual assignment and admin clients may commit only while the group is empty.
         if generation < 0 && self.state == State::Empty {
             return Ok(());
         }
@@ -320,9 +318,9 @@ impl ClassicGroup {
             return Err(ErrorCode::IllegalGeneration);
         }
         match self.state {
-            // It has its generation but not what it owns in it.
+            // The member knows its generation but not yet its assignment.
             State::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
-            // What it owned before the rebalance is still its own until it joined again.
+            // A member still owns its previous partitions until it rejoins.
             State::PreparingRebalance { .. } | State::Stable => {
                 self.renew_session(&body.member_id, fx);
                 Ok(())
@@ -331,8 +329,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether a producer may commit in its transaction for whoever says to be that member in that generation
-    /// (KIP-447). It may while a rebalance is under way: what the member has read is still its own.
+    /// Validates the member id and generation of a TxnOffsetCommit request (KIP-447). The commit is allowed during a
+    /// rebalance, because the member still owns the partitions that it read.
     pub(super) fn check_transactional_commit(&self, body: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
         if names_nobody(body) || body.generation_id < 0 && self.state == State::Empty {
             return Ok(());
@@ -345,11 +343,10 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether an offset has outlived its use (KIP-211): with an expiry of its own when that has
-    /// come, else a retention time after
-    /// - it was committed, if the group never had members, or if all members are known to consume
-    ///   other topics;
-    /// - the group became empty.
+    /// Whether an offset has expired (KIP-211). An offset with its own expiry time expires then. Other offsets expire
+    /// one retention period after:
+    /// - their commit, if the group never had members or if all members are known to subscribe to other topics;
+    /// - the time at which the group became empty.
     pub(super) fn has_expired(
         &self,
         topic: &str,
@@ -372,12 +369,12 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether it may be deleted because nobody asked for it: nobody is about to join either.
+    /// Whether the group may be deleted automatically: it has neither members nor pending members.
     pub(super) fn is_abandoned(&self) -> bool {
         self.is_empty() && self.pending.is_empty()
     }
 
-    /// Why its offsets may not be deleted, if they may not.
+    /// Returns the error for an OffsetDelete request, if the group does not allow one.
     pub(super) fn refuse_offset_delete(&self) -> Option<ErrorCode> {
         (!self.is_empty() && !self.is_of_consumers()).then_some(ErrorCode::NonEmptyGroup)
     }

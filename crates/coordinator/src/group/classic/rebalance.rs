@@ -1,4 +1,4 @@
-//! From one generation to the next.
+//! Rebalances: the transition from one generation to the next.
 
 use std::sync::Arc;
 
@@ -15,13 +15,12 @@ use crate::group::{
     timers::TimerKey,
 };
 
-/// How long a rebalance that nobody joined waits at least before it looks again: members may say
-/// that they take no time at all.
+/// The minimum delay before a rebalance that no member joined is checked again. Members may set a rebalance timeout of
+/// zero.
 const SHORTEST_WAIT_MS: u64 = 100;
 
 impl ClassicGroup {
-    /// Something about the members changed: begins a rebalance, or goes on with the one that is
-    /// under way.
+    /// Starts a rebalance after a membership change, or advances the one in progress.
     pub(super) fn rebalance(&mut self, fx: &mut Effects<'_>) {
         match self.state {
             State::PreparingRebalance { .. } => self.complete_join_if_ready(fx),
@@ -29,7 +28,7 @@ impl ClassicGroup {
         }
     }
 
-    /// What follows the removal of a member.
+    /// Starts or advances a rebalance after a member was removed.
     pub(super) fn after_removal(&mut self, fx: &mut Effects<'_>) {
         match self.state {
             State::CompletingRebalance | State::Stable => self.prepare_rebalance(fx),
@@ -37,14 +36,14 @@ impl ClassicGroup {
         }
     }
 
-    /// What follows when someone is no longer expected to join.
+    /// Completes the join phase if it was only waiting for a member that has now been removed.
     pub(super) fn after_pending_removal(&mut self, fx: &mut Effects<'_>) {
         if matches!(self.state, State::PreparingRebalance { .. }) && self.all_joined() {
             self.complete_join(fx);
         }
     }
 
-    /// Begins a rebalance: everyone is to join again, within the longest rebalance timeout.
+    /// Starts a rebalance. All members must rejoin within the longest rebalance timeout.
     pub(super) fn prepare_rebalance(&mut self, fx: &mut Effects<'_>) {
         if self.state == State::CompletingRebalance {
             self.reset_assignments(ErrorCode::RebalanceInProgress, fx);
@@ -68,18 +67,18 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends the join phase if nobody is missing. A group's first rebalance waits its delay out: who
-    /// else may come is not known.
+    /// Completes the join phase if all members have joined. A group's first rebalance always waits for the initial
+    /// delay, because more members may still arrive.
     pub(super) fn complete_join_if_ready(&mut self, fx: &mut Effects<'_>) {
         if (self.state == State::PreparingRebalance { initial: None }) && self.all_joined() {
             self.complete_join(fx);
         }
     }
 
-    /// Makes the next generation of those that joined.
+    /// Forms the next generation from the members that joined.
     pub(super) fn complete_join(&mut self, fx: &mut Effects<'_>) {
         fx.cancel(&TimerKey::Join(self.id.clone()));
-        // Static members keep their place until their session ends.
+        // Static members stay in the group until their sessions expire.
         let missing: Vec<MemberId> = self
             .members
             .values()
@@ -90,7 +89,7 @@ impl ClassicGroup {
             self.remove(member_id, fx);
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
-            // Only static members are left, and none came: until one does, or their sessions end.
+            // Only static members are left, and none has rejoined. Wait until one does or their sessions expire.
             self.state = State::PreparingRebalance { initial: None };
             let again = self.rebalance_timeout().max(SHORTEST_WAIT_MS);
             fx.schedule(TimerKey::Join(self.id.clone()), again);
@@ -103,7 +102,7 @@ impl ClassicGroup {
         if self.members.is_empty() {
             self.state = State::Empty;
             self.leader = None;
-            // An empty group always fits.
+            // The record of an empty group always fits in a batch.
             self.write_generation(self.state_since_ms, fx);
             return;
         }
@@ -124,7 +123,7 @@ impl ClassicGroup {
         fx.schedule(TimerKey::Sync(self.id.clone()), self.rebalance_timeout());
     }
 
-    /// The time to sync is up: who did not is given up, and the others share anew.
+    /// Handles the expiry of the sync timer: removes the members that did not sync, and starts a rebalance.
     pub(in super::super) fn sync_time_is_up(&mut self, fx: &mut Effects<'_>) {
         let late = std::mem::take(&mut self.pending_sync);
         if late.is_empty() || !matches!(self.state, State::CompletingRebalance | State::Stable) {
@@ -136,13 +135,13 @@ impl ClassicGroup {
         self.prepare_rebalance(fx);
     }
 
-    /// Nobody is expected to sync (any more).
+    /// Stops waiting for SyncGroup requests.
     pub(super) fn expect_no_syncs(&mut self, fx: &mut Effects<'_>) {
         self.pending_sync.clear();
         fx.cancel(&TimerKey::Sync(self.id.clone()));
     }
 
-    /// Takes all assignments back and refuses the members that wait for theirs.
+    /// Clears all assignments and rejects the parked SyncGroup requests.
     pub(super) fn reset_assignments(&mut self, error: ErrorCode, fx: &mut Effects<'_>) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
@@ -152,7 +151,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Hands everyone that waits for its assignment what it got.
+    /// Responds to each parked SyncGroup request with the member's assignment.
     pub(super) fn hand_out_assignments(&mut self, fx: &mut Effects<'_>) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for member_id in ids {
@@ -167,7 +166,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A member's assignment in this generation.
+    /// Builds the SyncGroup response with a member's assignment in this generation.
     pub(super) fn synced(&self, member_id: &MemberId) -> SyncGroupResponse {
         let assignment = self
             .members
@@ -179,8 +178,8 @@ impl ClassicGroup {
             .with_assignment(assignment.unwrap_or_default())
     }
 
-    /// Writes the generation down as it is and takes over what was written. False, and nothing is
-    /// done, when it would not fit into a batch.
+    /// Writes the current generation to the log and applies the record. Returns false, and changes nothing, if the
+    /// record would not fit in a batch.
     pub(super) fn write_generation(&mut self, since_ms: Option<i64>, fx: &mut Effects<'_>) -> bool {
         let record = Arc::new(self.to_record(since_ms));
         let encoded = Change::Classic(self.id.clone(), Some(record.clone())).encode();
@@ -192,7 +191,7 @@ impl ClassicGroup {
         true
     }
 
-    /// Whether the generation as it is can be written down in a batch that has so many bytes already.
+    /// Whether the current generation's record fits in a batch that already contains `beside` bytes.
     pub(in super::super) fn can_be_written(&self, beside: usize, fx: &Effects<'_>) -> bool {
         if self.protocol.is_none() && !self.members.is_empty() {
             return false;
@@ -202,7 +201,7 @@ impl ClassicGroup {
         beside + encoded.framed_size() <= fx.config.max_records_bytes
     }
 
-    /// The generation as the log will have it.
+    /// Converts the current generation to its stored form.
     fn to_record(&self, since_ms: Option<i64>) -> GroupMetadata {
         let protocol = self.protocol.as_deref();
         GroupMetadata {

@@ -1,4 +1,4 @@
-//! Who is in a group: members come and go, lead, vote and wait.
+//! Membership of a classic group: adding and removing members, leader election, protocol selection and parked requests.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,13 +21,12 @@ use crate::group::{
     request::{GroupReply, ReplyToken},
 };
 
-/// What a request that is overtaken by another of the same member gets: if anyone still listens, it
-/// is to join again.
+/// The error for a parked request that a newer request from the same member replaces. It makes the client rejoin, if
+/// the client is still waiting.
 const OVERTAKEN: ErrorCode = ErrorCode::RebalanceInProgress;
 
 impl ClassicGroup {
-    /// Checks that a request comes from a member, and not from one whose place another process has
-    /// taken (KIP-345).
+    /// Checks that a request comes from a current member, and not from a fenced static member (KIP-345).
     pub(super) fn check_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance_id) = instance_id {
             match self.static_members.get(instance_id) {
@@ -45,7 +44,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether a member with these protocols could work together with those that are there.
+    /// Whether a joining member's protocols are compatible with those of the existing members.
     pub(super) fn supports(&self, request: &JoinGroupRequest) -> bool {
         if self.state == State::Empty {
             return !request.protocol_type.is_empty() && !request.protocols.is_empty();
@@ -58,7 +57,7 @@ impl ClassicGroup {
             })
     }
 
-    /// The protocol that all members support and most of them prefer; of equals the first by name.
+    /// Selects the protocol that all members support and most members prefer. Ties go to the first name.
     pub(super) fn vote(&self) -> Option<Arc<str>> {
         let mut voters = self.members.values();
         let mut candidates: BTreeSet<&Arc<str>> = voters
@@ -82,17 +81,17 @@ impl ClassicGroup {
         }
         votes
             .into_iter()
-            // The last of equals is the largest; so the names are turned around.
+            // `max_by` returns the last of equal elements, so compare the names in reverse.
             .max_by(|(a, more), (b, less)| more.cmp(less).then_with(|| b.cmp(a)))
             .map(|(name, _)| name.clone())
     }
 
-    /// Whether a joining member finds a place (`group.max.size`).
+    /// Whether the group has room for a joining member (`group.max.size`).
     pub(super) fn has_room_for(&self, member_id: &str, max_size: usize) -> bool {
         match self.state {
             State::Empty => true,
-            // Those that wait count, not those that are there: the limit may have become lower, and
-            // then the last to join again are left out.
+            // Count only the members that have rejoined. If the limit was lowered, the last members to rejoin are
+            // rejected.
             State::PreparingRebalance { .. } => {
                 let waits = |member: &Member| member.awaiting_join.is_some();
                 self.members.get(member_id).is_some_and(waits)
@@ -116,7 +115,7 @@ impl ClassicGroup {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Takes what a member says in a new JoinGroup, and parks that.
+    /// Updates a member from its new JoinGroup request, and parks the request.
     pub(super) fn update(
         &mut self,
         member_id: &MemberId,
@@ -136,7 +135,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Parks a SyncGroup.
+    /// Parks a SyncGroup request.
     pub(super) fn park_sync(&mut self, member_id: &str, parked: Parked, fx: &mut Effects<'_>) {
         if let Some(member) = self.members.get_mut(member_id)
             && let Some(overtaken) = member.awaiting_sync.replace(parked)
@@ -145,8 +144,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Removes a member or a pending one. What it waits for is answered: if it is still there, it
-    /// may join anew.
+    /// Removes a member or a pending member. Its parked requests are rejected, so that a live client can join again.
     pub(super) fn remove(&mut self, member_id: &MemberId, fx: &mut Effects<'_>) {
         self.pending.remove(member_id);
         self.pending_sync.remove(member_id);
@@ -163,7 +161,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Gives a static member's place to a new process under a new id; the old one is fenced at once.
+    /// Replaces a static member with a new process under a new member id, and fences the old id immediately.
     pub(super) fn replace_static(
         &mut self,
         instance_id: &InstanceId,
@@ -188,7 +186,7 @@ impl ClassicGroup {
         self.members.insert(new_id.clone(), member);
     }
 
-    /// Makes sure that the leader is one of those that joined; false when nobody did.
+    /// Ensures that the leader is a member that has rejoined. Returns false if no member has.
     pub(super) fn elect_joined_leader(&mut self) -> bool {
         let waits = |id: &MemberId| {
             self.members
@@ -212,12 +210,12 @@ impl ClassicGroup {
         self.leader.as_ref().is_some_and(|id| id.as_str() == member_id)
     }
 
-    /// Whether everyone waits for the next generation, and nobody is still expected.
+    /// Whether all members have rejoined and no pending member is left.
     pub(super) fn all_joined(&self) -> bool {
         self.pending.is_empty() && self.members.values().all(|member| member.awaiting_join.is_some())
     }
 
-    /// The longest time that a member may take to join again.
+    /// Returns the longest rebalance timeout of all members.
     pub(super) fn rebalance_timeout(&self) -> u64 {
         self.members
             .values()
@@ -226,7 +224,7 @@ impl ClassicGroup {
             .unwrap_or(0)
     }
 
-    /// The answer that tells a member its generation; the leader also learns who else is in it.
+    /// Builds the JoinGroup response for the current generation. `tell_members` adds the member list for the leader.
     pub(super) fn joined(&self, member_id: &MemberId, tell_members: bool) -> JoinGroupResponse {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let members = self.members.values().filter(|_| tell_members).map(|member| {
@@ -244,13 +242,13 @@ impl ClassicGroup {
             .with_members(members.collect())
     }
 
-    /// Answers a JoinGroup with the generation as it is.
+    /// Responds to a JoinGroup request with the current generation.
     pub(super) fn answer_joined(&self, token: ReplyToken, member_id: &MemberId, fx: &mut Effects<'_>) {
         let reply = self.joined(member_id, self.is_leader(member_id.as_str()));
         fx.answer_committed(token, GroupReply::Join(reply));
     }
 
-    /// Gives a member its session timeout anew.
+    /// Restarts a member's session timer.
     pub(super) fn renew_session(&self, member_id: &str, fx: &mut Effects<'_>) {
         if let Some(member) = self.members.get(member_id) {
             fx.start_session(&self.id, &member.id, member.session_timeout());
@@ -258,7 +256,7 @@ impl ClassicGroup {
     }
 }
 
-/// Refuses what a member waits for.
+/// Rejects a member's parked JoinGroup and SyncGroup requests.
 pub(super) fn refuse_waiting(member: &mut Member, named: &str, error: ErrorCode, fx: &mut Effects<'_>) {
     if let Some(join) = member.awaiting_join.take() {
         let reply = replies::join_refused(join.api_version, wire(named), error);
@@ -267,7 +265,7 @@ pub(super) fn refuse_waiting(member: &mut Member, named: &str, error: ErrorCode,
     refuse_sync(member, error, fx);
 }
 
-/// Refuses the SyncGroup that a member waits for; false when there is none.
+/// Rejects a member's parked SyncGroup request. Returns false if there is none.
 pub(super) fn refuse_sync(member: &mut Member, error: ErrorCode, fx: &mut Effects<'_>) -> bool {
     let sync = member.awaiting_sync.take();
     if let Some(sync) = sync {

@@ -1,4 +1,4 @@
-//! SyncGroup and Heartbeat: requests of members about the generation that they are in.
+//! SyncGroup and Heartbeat handling for the members of the current generation.
 
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ use crate::group::{
 };
 
 impl ClassicGroup {
-    /// Answers a SyncGroup, or parks it until the leader's has come.
+    /// Responds to a SyncGroup request, or parks it until the leader's request arrives.
     pub(in super::super) fn sync(
         &mut self,
         caller: &Caller,
@@ -44,7 +44,7 @@ impl ClassicGroup {
                 let reply = self.synced(&MemberId::from(member_id));
                 fx.answer_committed(token, GroupReply::Sync(reply));
             }
-            // Refused by `check_sync`.
+            // `check_sync` has already rejected these states.
             State::Empty | State::PreparingRebalance { .. } => {
                 fx.answer_now(token, replies::sync_refused(ErrorCode::RebalanceInProgress));
             }
@@ -71,8 +71,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The leader has assigned: the generation is written down and handed out. Members that it
-    /// forgot own nothing; of one that it names twice the last counts.
+    /// Stores the leader's assignment and sends it to the members. A member that the leader omitted gets an empty
+    /// assignment. If the leader lists a member twice, the last entry wins.
     fn complete_sync(&mut self, body: &SyncGroupRequest, fx: &mut Effects<'_>) {
         let assigned: HashMap<&str, &Bytes> = body
             .assignments
@@ -92,7 +92,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers a Heartbeat, and gives the member its session timeout anew.
+    /// Handles a Heartbeat request and restarts the member's session timer.
     pub(in super::super) fn heartbeat(&mut self, body: &HeartbeatRequest, fx: &mut Effects<'_>) -> ErrorCode {
         let instance_id = body.group_instance_id.as_deref();
         if let Err(error) = self.check_member(&body.member_id, instance_id) {

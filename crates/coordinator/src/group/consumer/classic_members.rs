@@ -1,8 +1,9 @@
-//! Members of the classic protocol in a consumer group: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
+//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup handling for classic members of a consumer group.
 //!
-//! To such a member its epoch is the generation, and what the coordinator assigned comes with its sync as if
-//! a leader had. When the group moves on, its heartbeats tell it to rejoin, and with its JoinGroup it says
-//! what it owns: one round for each step that a heartbeat takes for others.
+//! A classic member sees its member epoch as the generation. It receives the coordinator's assignment in the SyncGroup
+//! response, as if a leader had computed it. When the group epoch changes, its heartbeat responses tell it to rejoin,
+//! and its JoinGroup request reports the partitions that it owns. It needs one such round for each reconciliation step
+//! that a KIP-848 member completes with one heartbeat.
 
 use std::sync::Arc;
 
@@ -32,19 +33,20 @@ use crate::group::{
     timers::TimerKey,
 };
 
-/// Who leaves with a LeaveGroup, and what everyone in it is told.
+/// The result of a LeaveGroup request: the members to remove, and the error code for each requested member.
 #[derive(Debug, Default)]
 pub(in super::super) struct ClassicLeave {
     pub(in super::super) leaving: Vec<MemberId>,
     pub(in super::super) told: Vec<(MemberIdentity, ErrorCode)>,
 }
 
-/// The protocol that a classic member is told to be the group's: it prefers it, and all say the same.
+/// Returns a classic member's preferred protocol, which is reported to it as the group's protocol. All of a member's
+/// protocols carry the same subscription.
 fn first_protocol(said: &MemberSubscription) -> Option<&SupportedProtocol> {
     said.classic.as_ref()?.protocols.first()
 }
 
-/// The version of the embedded protocol that a member understands.
+/// Returns the version of the embedded consumer protocol that a member uses.
 pub(super) fn version_of(said: &MemberSubscription) -> i16 {
     first_protocol(said)
         .and_then(|first| Subscription::read(&first.metadata))
@@ -52,7 +54,7 @@ pub(super) fn version_of(said: &MemberSubscription) -> i16 {
 }
 
 impl ConsumerGroup {
-    /// Answers a JoinGroup.
+    /// Handles a JoinGroup request.
     pub(in super::super) fn join_classic(&mut self, join: &Join<'_>, fx: &mut Effects<'_>) {
         match self.try_join_classic(join, fx) {
             Ok(reply) => fx.answer_committed(join.token, GroupReply::Join(reply)),
@@ -74,7 +76,7 @@ impl ConsumerGroup {
             return Err((StrBytes::new(), ErrorCode::GroupMaxSizeReached));
         }
         let subscription = self.understood(join).ok_or_else(|| {
-            // Kafka cannot tell the second from a fault of its own.
+            // Kafka reports a subscription that it cannot parse as an internal error.
             refused(ErrorCode::InconsistentGroupProtocol)
         })?;
         let fresh = join.fresh_member_id();
@@ -94,8 +96,9 @@ impl ConsumerGroup {
             .map_err(refused)?;
         let owned = embedded::identified(&subscription.owned, &fx.topics.view);
         let handed_out = TimerKey::HandedOut(self.id.clone(), id.clone());
-        // A cooperative member that was removed, and does not know: others may have by now what it reads. Who
-        // was just given its id does know, whatever it says: told the same again, it would never get in.
+        // This is a cooperative member that does not know that it was removed, and others may own its partitions by
+        // now. A member that was just given its id does know, whatever it reports. Rejecting it again would keep it out
+        // forever.
         if seat == Seat::New && !comes_anew && !owned.is_empty() && !fx.is_set(&handed_out) {
             return Err(refused(ErrorCode::UnknownMemberId));
         }
@@ -118,7 +121,7 @@ impl ConsumerGroup {
             .and_then(|()| self.admit(&id, seat, said, fx));
         let changed = admitted.map_err(|Refusal { error, .. }| refused(error))?;
         fx.cancel(&handed_out);
-        // Whatever comes of it: who is a member is one for as long as it is heard of.
+        // Start the session first, so that the member can expire even if the rest of the request fails.
         self.start_session(&id, fx);
         let advanced = self.advance(&id, changed, Some(&owned), fx);
         advanced.map_err(|Refusal { error, .. }| refused(error))?;
@@ -130,12 +133,12 @@ impl ConsumerGroup {
             .with_generation_id(self.ledger.current(id.as_str()).epoch.0)
             .with_protocol_type(Some(StrBytes::from_static_str(CONSUMER)))
             .with_protocol_name(protocol)
-            // Nobody leads: the coordinator assigns.
+            // There is no leader, because the coordinator computes the assignment.
             .with_leader(StrBytes::new())
             .with_member_id(id.to_wire()))
     }
 
-    /// What a joining member wants, if it could work together with those that are there.
+    /// Returns a joining member's subscription, if its protocols are compatible with those of the existing members.
     fn understood(&self, join: &Join<'_>) -> Option<Subscription> {
         let body = join.body;
         if &*body.protocol_type != CONSUMER {
@@ -147,7 +150,7 @@ impl ConsumerGroup {
                 .filter_map(|(_, member)| member.classic.as_ref())
                 .all(|member| member.protocols.iter().any(|known| *known.name == *name))
         };
-        // They all say the same: the strategies of a consumer have one subscription.
+        // All of a consumer's assignment strategies carry the same subscription.
         let first = body.protocols.first()?;
         let fits = body
             .protocols
@@ -156,7 +159,7 @@ impl ConsumerGroup {
         Subscription::read(&first.metadata).filter(|_| fits)
     }
 
-    /// Whether a joining member could work together with those that are there.
+    /// Whether a joining member's protocols are compatible with those of the existing members.
     pub(super) fn understands(&self, join: &Join<'_>) -> bool {
         self.understood(join).is_some()
     }
@@ -168,7 +171,7 @@ impl ConsumerGroup {
         instance: Option<&str>,
     ) -> Result<Seat, ErrorCode> {
         let Some(instance) = instance else {
-            // Whoever was given an id may come with it, and whoever was removed may come again.
+            // Accept an unknown id: it was either just issued, or belongs to a removed member that may rejoin.
             return Ok(if self.has_member(id.as_str()) {
                 Seat::Own
             } else {
@@ -184,7 +187,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Answers a SyncGroup.
+    /// Handles a SyncGroup request.
     pub(in super::super) fn sync_classic(
         &self,
         token: ReplyToken,
@@ -222,7 +225,7 @@ impl ConsumerGroup {
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        // One that is to give something up has joined already, and joins again when it did.
+        // A member that must revoke partitions has already joined, and rejoins after revoking them.
         let is_behind = self.ledger.epoch() != current.epoch;
         if is_behind && current.state != MemberState::UnrevokedPartitions {
             self.expect_join(&id, &said, fx);
@@ -238,7 +241,7 @@ impl ConsumerGroup {
         ))
     }
 
-    /// Answers a Heartbeat.
+    /// Handles a Heartbeat request.
     pub(in super::super) fn heartbeat_classic(
         &self,
         body: &HeartbeatRequest,
@@ -271,7 +274,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether others still hold something that a member is to have.
+    /// Whether other members still hold partitions of this member's target assignment.
     fn waits_for_others(&self, id: &MemberId) -> bool {
         let current = self.ledger.current(id.as_str());
         let target = self.ledger.target(id.as_str());
@@ -287,13 +290,13 @@ impl ConsumerGroup {
             })
     }
 
-    /// Gives a member its time to join, if it is not running already.
+    /// Starts a member's join timer, unless it is already running.
     fn expect_join(&self, id: &MemberId, said: &MemberSubscription, fx: &mut Effects<'_>) {
         let key = TimerKey::MemberJoin(self.id.clone(), id.clone());
         fx.schedule_unless_set(key, milliseconds(said.rebalance_timeout_ms));
     }
 
-    /// The member of the classic protocol that a request comes from.
+    /// Looks up the classic member that sent a request.
     fn classic_member(&self, named: &Named<'_>) -> Result<(MemberId, Arc<MemberSubscription>), ErrorCode> {
         let id = self.named(named).map_err(|refusal| refusal.error)?;
         let said = self.ledger.subscription(id.as_str());
@@ -301,8 +304,8 @@ impl ConsumerGroup {
         said.map(|said| (id, said)).ok_or(ErrorCode::UnknownMemberId)
     }
 
-    /// Who leaves with a LeaveGroup, each on its own. Members of the classic protocol leave with it; operators
-    /// remove members of either with it.
+    /// Validates each member of a LeaveGroup request independently. Classic members use this request to leave, and
+    /// admin clients use it to remove members of either protocol.
     pub(in super::super) fn leave_classic(&self, api_version: i16, body: &LeaveGroupRequest) -> ClassicLeave {
         let mut left = ClassicLeave::default();
         for mut identity in classic::leaving(api_version, body) {
@@ -331,7 +334,7 @@ impl ConsumerGroup {
         left
     }
 
-    /// Whether a member that was to join, or to sync, is one of the classic protocol.
+    /// Whether a member exists and uses the classic protocol.
     pub(in super::super) fn speaks_classic(&self, id: &MemberId) -> bool {
         let said = self.ledger.subscription(id.as_str());
         said.is_some_and(|said| said.classic.is_some())

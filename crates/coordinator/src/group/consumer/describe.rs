@@ -1,4 +1,4 @@
-//! How others see a consumer group.
+//! ConsumerGroupDescribe and ListGroups responses for a consumer group.
 
 use kafka_protocol::{
     messages::{
@@ -22,7 +22,7 @@ use crate::group::{
     views::GroupKind,
 };
 
-/// What ConsumerGroupDescribe calls the protocols of members (KIP-1099).
+/// The member types in a ConsumerGroupDescribe response (KIP-1099).
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
@@ -49,7 +49,7 @@ impl ConsumerGroup {
 
     fn describe_member(&self, id: &MemberId, said: &MemberSubscription, view: &TopicsView) -> Member {
         let current = self.ledger.current(id.as_str());
-        // What it is to give up it has until it says otherwise.
+        // A member owns the partitions that it must revoke until it acknowledges the revocation.
         let mut has = Assignment::new();
         for (topic, partition) in current.held() {
             has.entry(topic).or_default().insert(partition);
@@ -64,7 +64,7 @@ impl ConsumerGroup {
             .with_client_id(wire(&said.client_id))
             .with_client_host(wire(&said.client_host))
             .with_subscribed_topic_names(topics.collect())
-            // As Kafka: no expression is an empty one.
+            // Like Kafka, report a missing regular expression as an empty string.
             .with_subscribed_topic_regex(Some(wire(said.pattern.as_deref().unwrap_or_default())))
             .with_assignment(named(&has, view))
             .with_target_assignment(named(&target, view))
@@ -96,7 +96,7 @@ impl ConsumerGroup {
     }
 }
 
-/// An assignment with the names of its topics; topics that are gone are left out.
+/// Adds topic names to an assignment. Deleted topics are omitted.
 fn named(assignment: &Assignment, view: &TopicsView) -> WireAssignment {
     let topics = assignment.iter().filter_map(|(id, partitions)| {
         let topic = view.topic_by_id(*id)?;

@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: a member says what is new with it, and is told what is new for it.
+//! ConsumerGroupHeartbeat handling. The request carries the member's changes, and the response its new assignment.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::group::{
     timers::TimerKey,
 };
 
-/// One ConsumerGroupHeartbeat as it is worked on.
+/// A ConsumerGroupHeartbeat request that is being handled.
 #[derive(Debug)]
 pub(in super::super) struct Beat<'a> {
     pub(in super::super) caller: &'a Caller,
@@ -29,7 +29,7 @@ pub(in super::super) struct Beat<'a> {
 }
 
 impl Beat<'_> {
-    /// The member's id: its own, or a fresh one for a member of version 0 that has none yet.
+    /// Returns the request's member id, or a generated one for a version 0 member that has none yet.
     pub(super) fn member_id(&self) -> MemberId {
         if self.body.member_id.is_empty() {
             MemberId::from(self.fresh_member_id.to_string())
@@ -38,7 +38,7 @@ impl Beat<'_> {
         }
     }
 
-    /// What the member says that it owns.
+    /// Returns the partitions that the member reports as owned.
     pub(super) fn owned(&self) -> Option<Assignment> {
         let mut owned = Assignment::new();
         for topic in self.body.topic_partitions.as_ref()? {
@@ -51,7 +51,7 @@ impl Beat<'_> {
         Some(owned)
     }
 
-    /// Whether the member says nothing of itself that it has not said before: so do most heartbeats.
+    /// Whether the request leaves the member's metadata unchanged, as most heartbeats do.
     fn repeats(&self, before: &MemberSubscription) -> bool {
         let body = self.body;
         let instance = before.instance_id.as_ref().map(InstanceId::as_str);
@@ -69,7 +69,7 @@ impl Beat<'_> {
             && before.classic.is_none()
     }
 
-    /// What the member says of itself; what it left out is as it was.
+    /// Returns the member's metadata after this request. Omitted fields keep their previous values.
     fn said(&self, before: Option<&MemberSubscription>) -> MemberSubscription {
         let body = self.body;
         let mut said = before.cloned().unwrap_or_default();
@@ -99,7 +99,7 @@ impl Beat<'_> {
         said
     }
 
-    /// Whether the member says everything, and is to be told everything: it has just come, or had an error.
+    /// Whether this is a full request, which gets a full response. Members send one when they join and after an error.
     fn is_full(&self) -> bool {
         let body = self.body;
         let subscribes = body.subscribed_topic_names.is_some() || body.subscribed_topic_regex.is_some();
@@ -108,7 +108,7 @@ impl Beat<'_> {
     }
 }
 
-/// Refuses a new member of a group that has as many as it may have.
+/// Rejects a new member if the group has reached its maximum size.
 pub(in super::super) fn check_room(members: usize, config: &GroupConfig) -> Result<(), Refusal> {
     let max_size = config.consumer_group_max_size;
     if members < max_size {
@@ -119,7 +119,7 @@ pub(in super::super) fn check_room(members: usize, config: &GroupConfig) -> Resu
 }
 
 impl ConsumerGroup {
-    /// Takes a member's heartbeat. `fresh` is the expression in it, if it is not known yet.
+    /// Handles a member's heartbeat. `fresh` is the request's regular expression, if it is new to the group.
     pub(in super::super) fn heartbeat(
         &mut self,
         beat: &Beat<'_>,
@@ -145,7 +145,7 @@ impl ConsumerGroup {
             }
             None => false,
         };
-        // Whatever comes of it: who is a member is one for as long as it is heard of.
+        // Start the session first, so that the member can expire even if the rest of the request fails.
         self.start_session(&id, fx);
         if spoke_classic {
             fx.cancel(&TimerKey::MemberJoin(self.id.clone(), id.clone()));
@@ -172,7 +172,7 @@ impl ConsumerGroup {
             .with_assignment(assignment))
     }
 
-    /// The seat of a member that heartbeats, if there is one for it.
+    /// Determines the slot of the member that sent a heartbeat, or rejects the member.
     pub(super) fn find_seat(
         &self,
         beat: &Beat<'_>,
@@ -186,7 +186,7 @@ impl ConsumerGroup {
         self.seat_of(id, beat.body, owned)
     }
 
-    /// Writes down who a member is and what it says. True when that concerns the others.
+    /// Records a member and its metadata. Returns true if the change requires a new group epoch.
     pub(super) fn admit(
         &mut self,
         id: &MemberId,
@@ -202,7 +202,7 @@ impl ConsumerGroup {
         if seat == Seat::Own && before.is_some_and(|before| **before == said) {
             return Ok(false);
         }
-        // In another rack it may be given other partitions.
+        // A rack change may change the member's target assignment.
         let changed = before.is_none_or(|before| {
             before.topics != said.topics || before.pattern != said.pattern || before.rack_id != said.rack_id
         });
@@ -230,7 +230,7 @@ impl ConsumerGroup {
         Ok(changed)
     }
 
-    /// Brings the group's epoch, its target and a member up to date, in this order.
+    /// Updates the group epoch, the target assignment and the member's current assignment, in that order.
     pub(super) fn advance(
         &mut self,
         id: &MemberId,
@@ -239,7 +239,7 @@ impl ConsumerGroup {
         fx: &mut Effects<'_>,
     ) -> Result<(), Refusal> {
         let resolved_anew = self.refresh_patterns(fx);
-        // A group leaves epoch 0 with its first member, even one that subscribes to nothing.
+        // The first member bumps the group from epoch 0, even if it subscribes to nothing.
         let changed = changed || resolved_anew || self.ledger.epoch() == GroupEpoch::JOINING;
         if changed || self.topics_seen != Some(fx.topics.version) {
             self.follow_topics(changed, fx);

@@ -1,4 +1,4 @@
-//! How members leave: for good, for a while, or because they were not heard of.
+//! Removal of members that leave permanently, leave temporarily or time out.
 
 use std::sync::Arc;
 
@@ -13,17 +13,17 @@ use crate::group::{
     timers::TimerKey,
 };
 
-/// How a member leaves that says so.
+/// How a member leaves with a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in super::super) enum Leaving {
-    /// It will be back within its session: its place is kept.
+    /// A static member leaves temporarily. Its assignment is kept until its session expires.
     Away(MemberId),
-    /// It is to be removed.
+    /// The member leaves permanently and must be removed.
     ForGood(MemberId),
 }
 
 impl ConsumerGroup {
-    /// Who leaves with a heartbeat, if that is a member.
+    /// Validates a leave heartbeat, and returns which member leaves and how.
     pub(in super::super) fn leaving(&self, beat: &Beat<'_>) -> Result<Leaving, Refusal> {
         let body = beat.body;
         let id = MemberId::from(body.member_id.as_str());
@@ -43,8 +43,8 @@ impl ConsumerGroup {
         Ok(Leaving::ForGood(id))
     }
 
-    /// Keeps the place of a static member. What it was about to give up, it has given up by leaving: only its
-    /// session runs on.
+    /// Marks a static member as temporarily gone and keeps its assignment. Leaving completes any pending revocation, so
+    /// only its session timer keeps running.
     pub(in super::super) fn go_away(&mut self, id: &MemberId, fx: &mut Effects<'_>) {
         let away = CurrentAssignment {
             epoch: GroupEpoch::AWAY,
@@ -55,7 +55,7 @@ impl ConsumerGroup {
         fx.cancel(&TimerKey::Revocation(self.id.clone(), id.clone()));
     }
 
-    /// Removes members for good. The target is computed anew with the next heartbeat of one that is left.
+    /// Removes members permanently. The next heartbeat of a remaining member recomputes the target assignment.
     pub(super) fn remove(&mut self, ids: &[MemberId], fx: &mut Effects<'_>) {
         for id in ids {
             self.cancel_timers(id, fx);
@@ -65,14 +65,14 @@ impl ConsumerGroup {
         self.follow_topics(true, fx);
     }
 
-    /// Tombstones for all that is said of a member.
+    /// Writes tombstones for all of a member's records.
     pub(super) fn forget(&mut self, id: &MemberId, fx: &mut Effects<'_>) {
         self.write(ConsumerChange::Current(id.clone(), None), fx);
         self.write(ConsumerChange::Target(id.clone(), None), fx);
         self.write(ConsumerChange::Member(id.clone(), None), fx);
     }
 
-    /// Whether a member has not given up in time what it was to.
+    /// Whether a member still has partitions to revoke.
     pub(in super::super) fn is_revoking(&self, id: &MemberId) -> bool {
         let current = self.ledger.current(id.as_str());
         self.has_member(id.as_str())

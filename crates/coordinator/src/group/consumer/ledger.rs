@@ -1,4 +1,4 @@
-//! What the records of a consumer group say, the only function that changes it, and what follows from it.
+//! A consumer group's persistent state, the only function that changes it, and the indexes derived from it.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -16,30 +16,30 @@ use crate::group::{
     },
 };
 
-/// What the records of a consumer group say: what a group that replays them has too.
+/// A consumer group's persistent state, which replaying its records reproduces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerRecords {
-    /// The group's epoch and the hash over its topics.
+    /// The group epoch and the metadata hash of the subscribed topics.
     pub group: Option<ConsumerGroupMetadata>,
-    /// What Kafka wrote about its topics until 4.0.
+    /// The topic metadata that Kafka wrote up to 4.0.
     pub partition_metadata: Option<Arc<PartitionMetadata>>,
     /// The epoch of the target assignment.
     pub target_epoch: Option<GroupEpoch>,
-    /// What is known of members.
+    /// The records of each member.
     pub members: BTreeMap<MemberId, MemberRecords>,
-    /// What regular expressions stand for.
+    /// The resolved regular expressions.
     pub patterns: BTreeMap<Arc<str>, Arc<ResolvedPattern>>,
 }
 
-/// What the records of one member say. Who subscribes is a member; what is said of others is a remainder
-/// (of a log that was cut, or compacted in between), which owns nothing.
+/// The records of one member id. The id is a member only if it has a subscription. Other entries are leftovers from a
+/// log that was truncated or partly compacted, and own no partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberRecords {
-    /// What it said of itself.
+    /// The member's metadata and subscription.
     pub subscription: Option<Arc<MemberSubscription>>,
-    /// What it is to have.
+    /// The member's target assignment.
     pub target: Option<Arc<Assignment>>,
-    /// What it has.
+    /// The member's current assignment.
     pub current: Option<Arc<CurrentAssignment>>,
 }
 
@@ -49,28 +49,28 @@ impl MemberRecords {
     }
 }
 
-/// The records, and what is looked up in them all the time.
+/// A consumer group's records, with indexes for frequent lookups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Ledger {
     records: ConsumerRecords,
     /// How many members there are.
     members: usize,
-    /// How many of them speak the classic protocol.
+    /// The number of members that use the classic protocol.
     classic_members: usize,
-    /// How many of them say where they stand.
+    /// The number of members that have a rack.
     members_in_racks: usize,
     /// Static members by their instance id.
     statics: BTreeMap<InstanceId, MemberId>,
-    /// How many members hold a partition: more than one only while a log is replayed, or where another
-    /// coordinator wrote down that they do.
+    /// The number of members that hold each partition. It exceeds one only during replay, or if another coordinator
+    /// wrote such records.
     holders: HashMap<(TopicId, PartitionIndex), usize>,
-    /// How many members and patterns name a topic.
+    /// The number of members and resolved patterns that refer to each topic.
     topics: BTreeMap<Arc<str>, usize>,
-    /// How many members use a regular expression.
+    /// The number of members that use each regular expression.
     pattern_users: BTreeMap<Arc<str>, usize>,
 }
 
-/// Counts one more, or one less.
+/// Increments or decrements a count, and removes it at zero.
 fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K, more: bool) {
     if more {
         *counts.entry(key.clone()).or_default() += 1;
@@ -87,13 +87,13 @@ impl Ledger {
         &self.records
     }
 
-    /// Whether there is no record left.
+    /// Whether the group has no records left.
     pub(super) fn is_blank(&self) -> bool {
         self.records == ConsumerRecords::default()
     }
 
-    /// Takes over what a record says: the only way to change a group, for requests and for the log that is
-    /// replayed.
+    /// Applies a record. This is the only way to change a group, both when handling requests and when replaying the
+    /// log.
     pub(super) fn apply(&mut self, change: ConsumerChange) {
         match change {
             ConsumerChange::Group(value) => self.records.group = value,
@@ -137,12 +137,12 @@ impl Ledger {
         }
     }
 
-    /// Takes a member out of the counts, before its records change.
+    /// Removes a member from the indexes, before its records change.
     fn retract(&mut self, id: &MemberId) {
         self.count_member(id, false);
     }
 
-    /// Takes a member into the counts, after its records changed.
+    /// Adds a member to the indexes, after its records have changed.
     fn count(&mut self, id: &MemberId) {
         self.count_member(id, true);
     }
@@ -196,7 +196,7 @@ impl Ledger {
         self.records.group.unwrap_or_default().epoch
     }
 
-    /// The hash over the topics as they were when the epoch began.
+    /// Returns the metadata hash of the subscribed topics at the start of the epoch.
     pub(super) fn metadata_hash(&self) -> i64 {
         self.records.group.unwrap_or_default().metadata_hash
     }
@@ -215,17 +215,17 @@ impl Ledger {
         self.classic_members
     }
 
-    /// Whether some member says where it stands.
+    /// Whether any member has a rack.
     pub(super) fn knows_racks(&self) -> bool {
         self.members_in_racks > 0
     }
 
-    /// What a member said of itself; `None` if there is no such member.
+    /// Returns a member's metadata and subscription, or `None` if there is no such member.
     pub(super) fn subscription(&self, id: &str) -> Option<&Arc<MemberSubscription>> {
         self.records.members.get(id)?.subscription.as_ref()
     }
 
-    /// All members, by their ids.
+    /// Iterates over the members in id order.
     pub(super) fn members(&self) -> impl Iterator<Item = (&MemberId, &Arc<MemberSubscription>)> {
         self.records
             .members
@@ -233,7 +233,7 @@ impl Ledger {
             .filter_map(|(id, records)| Some((id, records.subscription.as_ref()?)))
     }
 
-    /// What is said of those who are no members.
+    /// Iterates over the leftover records of ids that are not members.
     pub(super) fn remainders(&self) -> impl Iterator<Item = (&MemberId, &MemberRecords)> {
         self.records
             .members
@@ -241,7 +241,7 @@ impl Ledger {
             .filter(|(_, records)| records.subscription.is_none())
     }
 
-    /// What a member has.
+    /// Returns a member's current assignment.
     pub(super) fn current(&self, id: &str) -> Arc<CurrentAssignment> {
         let records = self.records.members.get(id);
         records
@@ -249,7 +249,7 @@ impl Ledger {
             .unwrap_or_default()
     }
 
-    /// What a member is to have.
+    /// Returns a member's target assignment.
     pub(super) fn target(&self, id: &str) -> Option<&Arc<Assignment>> {
         self.records.members.get(id)?.target.as_ref()
     }
@@ -264,7 +264,7 @@ impl Ledger {
         self.holders.get(&(topic, partition)).copied().unwrap_or(0)
     }
 
-    /// The topics that members name or patterns stand for.
+    /// Iterates over the topics that members subscribe to, by name or by pattern.
     pub(super) fn topics(&self) -> impl Iterator<Item = &Arc<str>> {
         self.topics.keys()
     }
@@ -282,7 +282,7 @@ impl Ledger {
         self.pattern_users.contains_key(pattern)
     }
 
-    /// What a regular expression stood for when it was last looked at.
+    /// Returns the latest resolution of a regular expression.
     pub(super) fn resolved(&self, pattern: &str) -> Option<&Arc<ResolvedPattern>> {
         self.records.patterns.get(pattern)
     }

@@ -1,4 +1,4 @@
-//! A group changes its protocol while it runs (`group.consumer.migration.policy`).
+//! Online migration of a group between the two protocols (`group.consumer.migration.policy`).
 //!
 //! ```text
 //!                  the first member of the KIP-848 protocol joins
@@ -6,8 +6,8 @@
 //!      group   ◀────────────────────────────────────────────────────── group
 //!                  its last one leaves, others are still there
 //! ```
-//! Classic members go on in a consumer group with what they have, and are told by their next heartbeat to
-//! join again. A classic group that comes out of one begins with a rebalance. Offsets stay where they are.
+//! After an upgrade, classic members keep their partitions, and their next heartbeat tells them to rejoin. After a
+//! downgrade, the classic group starts with a rebalance. Offsets are not affected.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ use crate::group::{
     shard::{Group, GroupEntry},
 };
 
-/// What a consumer group has of a member of the classic group that it was.
+/// A member of a classic group that is being upgraded to a consumer group.
 #[derive(Clone, Debug)]
 pub(in super::super) struct FormerClassicMember {
     pub(in super::super) member: MemberId,
@@ -35,19 +35,19 @@ pub(in super::super) struct FormerClassicMember {
     pub(in super::super) assigned: Assignment,
 }
 
-/// What changes take of a batch, in bytes. Those that change a group's protocol are the first of their event,
-/// and have to fit one: a coordinator that finds half of them would have half of the members, or none.
+/// Returns the size of these changes in a batch, in bytes. The records of a migration come first in their event and
+/// must fit in one batch. Otherwise a coordinator could load only part of them, and lose some or all members.
 fn batch_bytes(changes: &[Change]) -> usize {
     changes.iter().map(|change| change.encode().framed_size()).sum()
 }
 
-/// The records that make a consumer group of what a classic one leaves.
+/// Builds the records that create a consumer group from a classic group's members.
 fn inherited(
     id: &GroupId,
     generation: GenerationId,
     former_members: Vec<FormerClassicMember>,
 ) -> Vec<Change> {
-    // A generation is never negative; one that a foreign record has would not be read again.
+    // Only a record from another writer can have a negative generation. A negative epoch would fail to decode.
     let epoch = GroupEpoch(generation.0.max(0));
     let mut members = Vec::new();
     let mut targets = Vec::new();
@@ -69,7 +69,7 @@ fn inherited(
         targets.push(ConsumerChange::Target(member.clone(), Some(Arc::new(assigned))));
         currents.push(ConsumerChange::Current(member, Some(Arc::new(current))));
     }
-    // The member that brings this about makes the epoch one higher, and the hash what it is.
+    // The member that triggers the upgrade then bumps the epoch and sets the hash.
     let group = ConsumerGroupMetadata {
         epoch,
         metadata_hash: 0,
@@ -86,8 +86,7 @@ fn inherited(
 }
 
 impl GroupEntry {
-    /// The consumer group that a joining member of the KIP-848 protocol finds: a classic one becomes it, if
-    /// it may.
+    /// Returns the consumer group for a joining KIP-848 member, upgrading a classic group first if that is allowed.
     pub(in super::super) fn upgrade(
         &mut self,
         id: &GroupId,
@@ -122,7 +121,7 @@ impl GroupEntry {
         }
     }
 
-    /// Removes members of a consumer group for good. If only classic ones are left, so is a classic group.
+    /// Removes members of a consumer group permanently. Downgrades the group if only classic members remain.
     pub(in super::super) fn remove_members(&mut self, ids: &[MemberId], fx: &mut Effects<'_>) {
         let Group::Consumer(group) = &mut self.group else {
             return;
@@ -146,8 +145,8 @@ impl GroupEntry {
         group.remove(ids, fx);
     }
 
-    /// Makes room for a member of the classic protocol, whose JoinGroup may be what ends a consumer group:
-    /// an empty one, or one whose last member of the KIP-848 protocol it takes the place of.
+    /// Converts a consumer group to a classic group if a classic member's JoinGroup request requires it. That is the
+    /// case if the group is empty, or if the member replaces the last KIP-848 member.
     pub(in super::super) fn make_way(&mut self, join: &Join<'_>, fx: &mut Effects<'_>) {
         let Group::Consumer(group) = &self.group else {
             return;
@@ -164,7 +163,7 @@ impl GroupEntry {
     }
 }
 
-/// What a classic group with members would leave to a consumer group, if it may become one.
+/// Converts the members of a non-empty classic group for an upgrade, or rejects the upgrade.
 fn former_members(
     group: &ClassicGroup,
     id: &GroupId,
@@ -189,7 +188,7 @@ fn former_members(
 }
 
 impl ConsumerGroup {
-    /// Whether without these members only classic ones are left, and may be a classic group.
+    /// Whether only classic members remain without these members, and the group may then be downgraded.
     fn may_be_classic_without(&self, ids: &[MemberId], config: &GroupConfig) -> bool {
         let classic = ids.iter().filter(|id| self.speaks_classic(id)).count();
         let left = self.ledger.len() - ids.len();
@@ -200,11 +199,11 @@ impl ConsumerGroup {
             && config.consumer_migration_policy.allows_downgrade()
     }
 
-    /// The member whose place a joining classic member takes, if that ends the consumer group.
+    /// Returns the static member that a joining classic member replaces, if replacing it ends the consumer group.
     fn makes_way(&self, join: &Join<'_>, config: &GroupConfig) -> Option<MemberId> {
         let instance = join.body.group_instance_id.as_deref()?;
         let holder = self.ledger.static_member(instance)?;
-        // The classic group would be as large as this one, with the newcomer in the holder's place.
+        // The classic group would have the same size, because the new member replaces the old one.
         if self.ledger.len() > config.group_max_size {
             return None;
         }
@@ -214,7 +213,7 @@ impl ConsumerGroup {
         (join.body.member_id.is_empty() && ends && self.understands(join)).then(|| holder.clone())
     }
 
-    /// What a classic group has of those that stay, and of those that go.
+    /// Converts the members for a downgrade. Returns the members that stay and the members that leave.
     fn former_members(
         &self,
         going: &[MemberId],
@@ -224,7 +223,7 @@ impl ConsumerGroup {
             .members()
             .map(|(id, said)| {
                 let classic = said.classic.as_ref();
-                // Not what it is to have: others may still hold some of that.
+                // Use the current assignment, because other members may still hold partitions of the target.
                 let current = self.ledger.current(id.as_str());
                 let version = classic_members::version_of(said);
                 FormerConsumerMember {

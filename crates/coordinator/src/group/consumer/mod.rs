@@ -1,4 +1,4 @@
-//! One group of the KIP-848 protocol: the coordinator assigns, members follow one heartbeat at a time.
+//! A group that uses the KIP-848 protocol: the coordinator assigns, and members converge one heartbeat at a time.
 //!
 //! ```text
 //!              a member joins                     the target is computed,
@@ -10,19 +10,19 @@
 //!                                  └──────────────────────────────────────────── Stable
 //! ```
 //!
-//! (From Assigning straight to Stable where the target gives everyone what it has: so does a group's first
-//! heartbeat, in one go.)
+//! (A group goes directly from Assigning to Stable if every member already has its target assignment. A group's first
+//! heartbeat does this in one step.)
 //!
-//! Every change of members, of subscriptions or of the topics makes the **group epoch** one higher. The
-//! **target assignment** of that epoch says who is to have what, and every member goes there on its own: it
-//! first gives up what is no longer its own, says so, and only then gets what others have given up
-//! ([`reconcile`]). No partition has two owners, and nobody waits who has nothing to wait for.
+//! Every change to the members, subscriptions or topics bumps the **group epoch**. The **target assignment** of that
+//! epoch lists the partitions that each member should own. Members converge on it independently: a member first revokes
+//! the partitions that it loses, acknowledges that, and only then receives the partitions that others have released
+//! ([`reconcile`]). No partition ever has two owners, and unaffected members never wait.
 //!
-//! Everything is written down as it happens, so that a coordinator that takes over goes on where this one
-//! was. Only timers are not: sessions begin anew.
+//! Every change is written to the log as it happens, so a new coordinator continues where the old one stopped. Only
+//! timers are not stored, so sessions restart after a failover.
 //!
-//! Members of the classic protocol can be in such a group ([`classic_members`]): a group changes its protocol
-//! while it runs ([`migrate`]).
+//! The group can also contain classic members ([`classic_members`]), which lets it change its protocol online
+//! ([`migrate`]).
 
 mod classic_members;
 mod describe;
@@ -60,16 +60,16 @@ use super::{
     timers::TimerKey,
 };
 
-/// What a group is doing.
+/// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// It has no members; its offsets are kept.
+    /// The group has no members. Its offsets are retained.
     Empty,
-    /// Something changed, and the target assignment does not know it yet.
+    /// The group epoch is ahead of the target assignment's epoch.
     Assigning,
-    /// Members are on their way to the target.
+    /// Members are converging on the target assignment.
     Reconciling,
-    /// Every member has what the target gives it.
+    /// Every member has its target assignment.
     Stable,
 }
 
@@ -89,18 +89,18 @@ impl State {
 pub(super) struct ConsumerGroup {
     id: GroupId,
     ledger: Ledger,
-    /// Which version of the topics the group's epoch knows; `None` after a load.
+    /// The version of the topics view that the group epoch reflects. `None` after a load.
     topics_seen: Option<u64>,
-    /// The expressions that were compiled already, so that none is compiled more than once.
+    /// A cache of compiled regular expressions, so that each is compiled only once.
     compiled: CompiledPatterns,
-    /// Which version of the topics the patterns were looked up in, and when.
+    /// The version of the topics view that the patterns were last resolved against, and the time of that refresh.
     patterns_seen: Option<(u64, u64)>,
-    /// Before this time no target is computed: see [`ConsumerGroup::assign_if_due`].
+    /// The earliest time for the next target assignment. See [`ConsumerGroup::assign_if_due`].
     assigns_not_before_ms: u64,
 }
 
 impl ConsumerGroup {
-    /// A group of which nothing is known but its name.
+    /// Creates an empty group.
     pub(super) fn new(id: GroupId) -> Self {
         Self {
             id,
@@ -112,23 +112,23 @@ impl ConsumerGroup {
         }
     }
 
-    /// What the log says of this group.
+    /// Returns the group's persistent state.
     pub(super) fn records(&self) -> &ConsumerRecords {
         self.ledger.records()
     }
 
-    /// The records, and what is looked up in them: nothing of it is in memory alone.
+    /// Returns the records and their indexes, all of which can be rebuilt from the log.
     #[cfg(test)]
     pub(super) fn ledger(&self) -> &(impl Debug + PartialEq + use<>) {
         &self.ledger
     }
 
-    /// Whether the log says nothing of it (its offsets aside).
+    /// Whether the group has no records, apart from any offsets.
     pub(super) fn is_vacant(&self) -> bool {
         self.ledger.is_blank()
     }
 
-    /// Whether it may be deleted.
+    /// Whether the group has no members and may be deleted.
     pub(super) fn is_empty(&self) -> bool {
         self.ledger.len() == 0
     }
@@ -137,7 +137,7 @@ impl ConsumerGroup {
         self.ledger.len()
     }
 
-    /// Whether someone of this id is in it.
+    /// Whether the group has a member with this id.
     pub(super) fn has_member(&self, id: &str) -> bool {
         self.ledger.subscription(id).is_some()
     }
@@ -154,18 +154,18 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether a member has what the target gives it.
+    /// Whether a member has reached its target assignment.
     fn is_at_target(&self, id: &MemberId) -> bool {
         let current = self.ledger.current(id.as_str());
         current.state == MemberState::Stable && current.epoch == self.ledger.target_epoch()
     }
 
-    /// Takes over what a record says.
+    /// Applies a record.
     pub(super) fn apply(&mut self, change: ConsumerChange) {
         self.ledger.apply(change);
     }
 
-    /// Applies a change and has it appended.
+    /// Applies a change and queues its record for appending.
     fn write(&mut self, change: ConsumerChange, fx: &mut Effects<'_>) {
         let change = self.change(change);
         fx.record(&change);
@@ -174,17 +174,17 @@ impl ConsumerGroup {
         }
     }
 
-    /// A change of this group.
+    /// Wraps a change with this group's id.
     fn change(&self, change: ConsumerChange) -> Change {
         Change::Consumer(self.id.clone(), change)
     }
 
-    /// Whether a change fits a record.
+    /// Whether a change's record is within the size limit.
     fn fits(&self, change: &ConsumerChange, fx: &Effects<'_>) -> bool {
         self.change(change.clone()).encode().size() <= fx.config.max_records_bytes
     }
 
-    /// The tombstones that leave nothing of this group.
+    /// Returns the tombstones that delete this group.
     pub(super) fn deletion(&self) -> Vec<Change> {
         let records = self.records();
         let mut changes = Vec::new();
@@ -216,7 +216,7 @@ impl ConsumerGroup {
         changes.into_iter().map(|change| self.change(change)).collect()
     }
 
-    /// Ends the load: the members are expected to be heard of again.
+    /// Finishes loading by starting the members' session and revocation timers.
     pub(super) fn loaded(&self, fx: &mut Effects<'_>) {
         for (id, subscription) in self.ledger.members() {
             self.start_session(id, fx);
@@ -226,7 +226,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Gives a member (anew) its time to be heard of.
+    /// Starts or restarts a member's session timer.
     fn start_session(&self, id: &MemberId, fx: &mut Effects<'_>) {
         let classic = self
             .ledger
@@ -239,13 +239,13 @@ impl ConsumerGroup {
         fx.start_session(&self.id, id, milliseconds(timeout_ms));
     }
 
-    /// Gives a member its time to give partitions up.
+    /// Starts a member's revocation timer.
     fn expect_revocation(&self, id: &MemberId, timeout_ms: i32, fx: &mut Effects<'_>) {
         let key = TimerKey::Revocation(self.id.clone(), id.clone());
         fx.schedule(key, milliseconds(timeout_ms));
     }
 
-    /// Takes all timers of a member back.
+    /// Cancels all of a member's timers.
     fn cancel_timers(&self, id: &MemberId, fx: &mut Effects<'_>) {
         fx.end_session(&self.id, id);
         fx.cancel(&TimerKey::Revocation(self.id.clone(), id.clone()));
@@ -254,7 +254,7 @@ impl ConsumerGroup {
     }
 }
 
-/// A timeout from the wire, the log or the settings; a negative one is none at all.
+/// Converts a timeout from a request, a record or the configuration. A negative timeout becomes zero.
 fn milliseconds(timeout_ms: i32) -> u64 {
     u64::try_from(timeout_ms).unwrap_or(0)
 }

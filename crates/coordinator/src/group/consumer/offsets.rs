@@ -1,4 +1,4 @@
-//! Which offsets of a consumer group may be committed, fetched and forgotten.
+//! A consumer group's rules for committing, fetching and expiring offsets.
 
 use kafka_protocol::messages::{
     OffsetCommitRequest, TxnOffsetCommitRequest, offset_fetch_request::OffsetFetchRequestGroup,
@@ -8,18 +8,18 @@ use protocol::ErrorCode;
 use super::ConsumerGroup;
 use crate::group::{ids::GroupEpoch, records::OffsetValue, transactional_commit::names_nobody};
 
-/// From which version on a commit tells of a stale epoch: members of this protocol need it.
+/// The first OffsetCommit version that can return STALE_MEMBER_EPOCH. KIP-848 members must use at least this version.
 const COMMIT_KNOWS_STALE_EPOCH: i16 = 9;
 
 impl ConsumerGroup {
-    /// Whether an offset may be committed by whoever says to be that member in that epoch.
+    /// Validates the member id and epoch of an OffsetCommit request.
     pub(in super::super) fn check_commit(
         &self,
         api_version: i16,
         body: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
         let epoch = body.generation_id_or_member_epoch;
-        // A consumer that manages its partitions itself, or an operator: only while nobody else is at it.
+        // Consumers with manual assignment and admin clients may commit only while the group is empty.
         if epoch < 0 && self.is_empty() {
             return Ok(());
         }
@@ -33,7 +33,7 @@ impl ConsumerGroup {
         self.check_epoch(&body.member_id, epoch)
     }
 
-    /// Whether a producer may commit in its transaction for whoever says to be that member in that epoch.
+    /// Validates the member id and epoch of a TxnOffsetCommit request.
     pub(in super::super) fn check_transactional_commit(
         &self,
         body: &TxnOffsetCommitRequest,
@@ -44,13 +44,12 @@ impl ConsumerGroup {
         if !self.has_member(&body.member_id) {
             return Err(ErrorCode::UnknownMemberId);
         }
-        // Producers know no other code for it.
+        // Producers understand no other error code for a stale epoch.
         self.check_epoch(&body.member_id, body.generation_id)
             .map_err(|_stale| ErrorCode::IllegalGeneration)
     }
 
-    /// Whether offsets may be fetched by whoever says to be that member in that epoch, or by nobody in
-    /// particular.
+    /// Validates the member id and epoch of an OffsetFetch request. A request without either is always allowed.
     pub(in super::super) fn check_fetch(&self, group: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
         match &group.member_id {
             None if group.member_epoch < 0 => Ok(()),
@@ -84,8 +83,8 @@ impl ConsumerGroup {
         self.ledger.names_topic(topic)
     }
 
-    /// Whether an offset has outlived its use: nobody subscribes to its topic, and it was committed a
-    /// retention time ago (or its own expiry has come).
+    /// Whether an offset has expired. It has if no member subscribes to its topic, and either its own expiry time or
+    /// the retention period since its commit has passed.
     pub(in super::super) fn has_expired(
         &self,
         topic: &str,

@@ -1,7 +1,7 @@
-//! Regular expressions that members subscribe with, and the topics that they stand for.
+//! Regular expression subscriptions and the topics that they resolve to.
 //!
-//! What an expression stands for is written down when it comes, and again when the topics change: at most
-//! every ten seconds, as in Kafka, so that many new topics are few rebalances.
+//! An expression's topics are written to the log when it is first used, and again when the topics change. As in Kafka,
+//! refreshes are at least ten seconds apart, so that creating many topics causes few rebalances.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,10 +18,10 @@ use crate::group::{
     subscription::{PatternError, TopicPattern},
 };
 
-/// How long after a look at all expressions of a group the next one may be.
+/// The minimum interval between two refreshes of a group's regular expressions.
 const REFRESH_INTERVAL_MS: u64 = 10_000;
 
-/// An expression that no member has brought yet, with what it stands for.
+/// A regular expression that is new to the group, with the topics that it matches.
 #[derive(Clone, Debug)]
 pub(in super::super) struct Fresh {
     pub(super) pattern: Arc<str>,
@@ -29,14 +29,14 @@ pub(in super::super) struct Fresh {
     pub(super) compiled: TopicPattern,
 }
 
-/// Expressions as they were compiled: to compile one takes far longer than to look at it.
+/// A cache of compiled regular expressions. Compiling takes far longer than matching.
 pub(super) type CompiledPatterns = BTreeMap<Arc<str>, Result<TopicPattern, PatternError>>;
 
-/// Looks up what an expression stands for now.
+/// Resolves a regular expression against the current topics.
 fn resolve(pattern: &TopicPattern, fx: &Effects<'_>) -> ResolvedPattern {
     let topics = pattern.resolve(&fx.topics.view);
     ResolvedPattern {
-        // What the member may not see it is not given either.
+        // A member is not assigned topics that it is not authorized to see.
         topics: topics
             .iter()
             .map(TopicName::as_str)
@@ -48,9 +48,9 @@ fn resolve(pattern: &TopicPattern, fx: &Effects<'_>) -> ResolvedPattern {
     }
 }
 
-/// The expression in a heartbeat to a group, if that does not know it; refused when it is none, or comes from
-/// one that is refused itself: nobody else has an expression compiled and looked up. Nothing changes: this is
-/// asked before a group does for a member what it would not do for one that is refused.
+/// Compiles and resolves a heartbeat's regular expression, if it is new to the group. Fails if the expression is
+/// invalid. It also fails if the member would be rejected, so that such requests cannot cause this work. The function
+/// changes nothing, so it can run before any change that a rejected request must not cause.
 pub(in super::super) fn fresh(
     id: &GroupId,
     group: Option<&ConsumerGroup>,
@@ -86,8 +86,8 @@ pub(in super::super) fn fresh(
 }
 
 impl ConsumerGroup {
-    /// Forgets what no member uses, and looks up what is new or due. True when some expression stands for
-    /// other topics than before.
+    /// Removes unused regular expressions, and resolves those that are new or due for a refresh. Returns true if any
+    /// expression now matches different topics.
     pub(super) fn refresh_patterns(&mut self, fx: &mut Effects<'_>) -> bool {
         self.forget_unused_patterns(fx);
         let (version, now) = (fx.topics.version, fx.now.instant_ms);
@@ -105,7 +105,8 @@ impl ConsumerGroup {
         let mut changed = false;
         for pattern in stale {
             let compiled = self.compiled.entry(pattern.clone());
-            // What was accepted compiles; another coordinator may have accepted more, which matches nothing.
+            // Expressions accepted here always compile. Another coordinator may have accepted one that does not, and it
+            // then matches nothing.
             let resolved = match compiled.or_insert_with_key(|pattern| TopicPattern::compile(pattern)) {
                 Ok(compiled) => resolve(compiled, fx),
                 Err(_) => ResolvedPattern {
@@ -119,7 +120,7 @@ impl ConsumerGroup {
                 continue;
             }
             let change = ConsumerChange::Pattern(pattern, Some(Arc::new(resolved)));
-            // What has grown too large stays as it was.
+            // If the record has grown too large, keep the previous resolution.
             if self.fits(&change, fx) {
                 self.write(change, fx);
                 changed = true;

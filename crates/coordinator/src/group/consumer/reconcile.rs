@@ -1,4 +1,4 @@
-//! How a member gets from what it has to what it is to have, one heartbeat at a time.
+//! Reconciliation: moving a member from its current assignment to its target assignment, one heartbeat at a time.
 //!
 //! ```text
 //!                    the target takes something away
@@ -10,8 +10,8 @@
 //!       │ └────────────────────────┘ they have given it up      │
 //!       └───────────────────────────────────────────────────────┘
 //! ```
-//! A member that is to give something up stays in its epoch until it did; one that only waits for others is
-//! in the target's already. This is what keeps a partition from having two owners.
+//! A member that must revoke partitions stays in its epoch until it has done so. A member that only waits for others is
+//! already in the target epoch. This prevents a partition from having two owners.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,34 +23,34 @@ use crate::group::{
     records::{CurrentAssignment, MemberState},
 };
 
-/// A member in an unknown state has to join anew, with empty hands.
+/// The error for a member in an unknown state, which must rejoin without any partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MustRejoin;
 
-/// What the next step of a member depends on.
+/// The inputs of one reconciliation step.
 #[derive(Debug)]
 pub(super) struct Step<'a, F> {
-    /// What it has.
+    /// The member's current assignment.
     pub(super) current: &'a CurrentAssignment,
-    /// The epoch of the target.
+    /// The epoch of the target assignment.
     pub(super) target_epoch: GroupEpoch,
-    /// What it is to have.
+    /// The member's target assignment.
     pub(super) target: &'a Assignment,
-    /// What it says that it owns; `None` if it did not say.
+    /// The partitions that the member reports as owned, or `None` if the request omits them.
     pub(super) owned: Option<&'a Assignment>,
     /// Whether a member other than this one holds a partition.
     pub(super) held_by_others: F,
 }
 
 impl<F: Fn(TopicId, PartitionIndex) -> bool> Step<'_, F> {
-    /// What the member has after this step; `None` when there is none to take.
+    /// Returns the member's next assignment, or `None` if nothing changes.
     pub(super) fn take(&self) -> Result<Option<CurrentAssignment>, MustRejoin> {
         let current = self.current;
         let next = match current.state {
             MemberState::Stable if current.epoch == self.target_epoch => return Ok(None),
             MemberState::Stable | MemberState::UnreleasedPartitions => self.towards_target(current.epoch),
             MemberState::UnrevokedPartitions if self.still_owns(&current.revoking) => return Ok(None),
-            // It has left the epoch that it was in, on its way to the target's.
+            // The revocation is complete, so the member advances towards the target epoch.
             MemberState::UnrevokedPartitions => {
                 self.towards_target(current.epoch.next().min(self.target_epoch))
             }
@@ -62,7 +62,7 @@ impl<F: Fn(TopicId, PartitionIndex) -> bool> Step<'_, F> {
         Ok((next != *current).then_some(next))
     }
 
-    /// Whether the member owns any of these, as far as it said.
+    /// Whether the member may still own any of these partitions. True if it did not report its partitions.
     fn still_owns(&self, partitions: &Assignment) -> bool {
         let Some(owned) = self.owned else {
             return true;
@@ -74,7 +74,7 @@ impl<F: Fn(TopicId, PartitionIndex) -> bool> Step<'_, F> {
         })
     }
 
-    /// Takes the member towards the target: first it gives up, then it gets.
+    /// Moves the member towards the target. It revokes partitions before it receives new ones.
     fn towards_target(&self, epoch: GroupEpoch) -> CurrentAssignment {
         const NONE: &BTreeSet<PartitionIndex> = &BTreeSet::new();
         let had = &self.current.assigned;
@@ -122,7 +122,7 @@ impl<F: Fn(TopicId, PartitionIndex) -> bool> Step<'_, F> {
     }
 }
 
-/// Topics without partitions are not in an assignment.
+/// Inserts a topic's partitions, unless there are none.
 fn put(
     assignment: &mut BTreeMap<TopicId, BTreeSet<PartitionIndex>>,
     topic: TopicId,
@@ -156,7 +156,7 @@ mod tests {
         }
     }
 
-    /// The step towards a target of epoch 10.
+    /// Runs one step towards a target assignment of epoch 10.
     fn step(
         current: &CurrentAssignment,
         target: &[i32],
@@ -218,14 +218,14 @@ mod tests {
     #[test]
     fn what_is_taken_away_is_given_up_first() {
         let stable = at(8, Stable, &[1, 2], &[]);
-        // It stays in its epoch, and gets nothing yet.
+        // The member stays in its epoch and receives nothing yet.
         let revoking = after(8, 8, UnrevokedPartitions, &[1], &[2]);
         assert_eq!(step(&stable, &[1, 3], None, &[]), Ok(Some(revoking.clone())));
         assert_eq!(
             step(&stable, &[1, 3], Some(&[1, 2]), &[]),
             Ok(Some(revoking.clone()))
         );
-        // It did not say, or still owns it.
+        // The member did not report its partitions, or still owns the revoked one.
         assert_eq!(step(&revoking, &[1, 3], None, &[]), Ok(None));
         assert_eq!(step(&revoking, &[1, 3], Some(&[1, 2]), &[]), Ok(None));
         assert_eq!(
@@ -236,7 +236,7 @@ mod tests {
             step(&revoking, &[1, 3], Some(&[]), &[3]),
             Ok(Some(after(8, 10, UnreleasedPartitions, &[1], &[])))
         );
-        // What it does not own at all is not waited for.
+        // A partition that the member does not own needs no revocation.
         assert_eq!(
             step(&stable, &[1, 3], Some(&[1]), &[]),
             Ok(Some(after(8, 10, Stable, &[1, 3], &[])))
@@ -246,12 +246,12 @@ mod tests {
     #[test]
     fn a_target_that_changed_meanwhile_is_the_one_that_counts() {
         let revoking = at(7, UnrevokedPartitions, &[1], &[2]);
-        // More is to be given up: it has left epoch 7 and is not in 10 yet.
+        // It must revoke more partitions, so it has left epoch 7 but is not in epoch 10 yet.
         assert_eq!(
             step(&revoking, &[], Some(&[1]), &[]),
             Ok(Some(after(7, 8, UnrevokedPartitions, &[], &[1])))
         );
-        // It gets back what it has just given up: nobody else holds it.
+        // It gets back the partition that it just revoked, because no other member holds it.
         assert_eq!(
             step(&revoking, &[1, 2], Some(&[1]), &[]),
             Ok(Some(after(7, 10, Stable, &[1, 2], &[])))

@@ -1,8 +1,8 @@
-//! Why a member is refused: the code, and a sentence for whoever looks at the client.
+//! The error that rejects a request to a consumer group.
 
 use protocol::ErrorCode;
 
-/// A code with its reason.
+/// An error code, with a message for the client's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in super::super) struct Refusal {
     pub(in super::super) error: ErrorCode,

@@ -1,4 +1,4 @@
-//! Which member of a consumer group a heartbeat is from: a new one, a known one, or a static one that comes back.
+//! Identifies the sender of a heartbeat as a new member, an existing member or a returning static member.
 
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use protocol::ErrorCode;
@@ -10,25 +10,25 @@ use crate::group::{
     records::CurrentAssignment,
 };
 
-/// Where a member sits.
+/// The membership slot that a request's sender takes in the group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Seat {
-    /// Nowhere yet.
+    /// The sender is a new member.
     New,
-    /// In its own place.
+    /// The sender is an existing member.
     Own,
-    /// In the place of the static member that had its instance id.
+    /// The sender replaces this static member, which has the same instance id.
     Of(MemberId),
 }
 
-/// Which member a request of the classic protocol is about.
+/// The member id and instance id in a classic protocol request.
 pub(super) struct Named<'a> {
     pub(super) member: &'a str,
     pub(super) instance: Option<&'a str>,
 }
 
 impl ConsumerGroup {
-    /// The seat of a member that heartbeats.
+    /// Determines the slot of the member that sent a heartbeat.
     pub(super) fn seat_of(
         &self,
         id: &MemberId,
@@ -55,7 +55,7 @@ impl ConsumerGroup {
                 if speaks_classic || is_away {
                     Ok(Seat::Of(holder.clone()))
                 } else if holder == id {
-                    // The answer to its join was lost, or it was fenced and begins anew.
+                    // The response to its join was lost, or it was fenced and is rejoining.
                     Ok(Seat::Own)
                 } else {
                     Err(Refusal::new(
@@ -80,8 +80,8 @@ impl ConsumerGroup {
         owned: Option<&Assignment>,
     ) -> Result<Seat, Refusal> {
         if self.has_member(id.as_str()) {
-            // One that joins has abandoned all that it owned, whatever epoch it is known in: it may have been
-            // fenced, and need not wait for its own session to end (KAFKA-19233).
+            // A joining member has abandoned all its partitions, whatever its recorded epoch. It may have been fenced,
+            // and need not wait for its own session to expire (KAFKA-19233).
             if epoch == GroupEpoch::JOINING {
                 return Ok(Seat::Own);
             }
@@ -94,7 +94,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The member that a request of the classic protocol comes from, if its place is still its own.
+    /// Looks up the member that sent a classic protocol request. Fails if it is unknown or fenced.
     pub(super) fn named(&self, named: &Named<'_>) -> Result<MemberId, Refusal> {
         let unknown = || Refusal::unknown_member(named.member);
         if let Some(instance) = named.instance {
@@ -111,8 +111,8 @@ impl ConsumerGroup {
     }
 }
 
-/// A member has to be in the epoch in which the coordinator knows it, or in the one before: the answer
-/// that told it the new one may have been lost. Then it owns nothing that is not assigned to it.
+/// Validates a member's epoch. It must be the current epoch, or the previous one because the response with the new
+/// epoch may have been lost. In that case the member must own only partitions that are assigned to it.
 fn check_epoch(
     current: &CurrentAssignment,
     received: GroupEpoch,

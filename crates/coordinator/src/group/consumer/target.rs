@@ -1,4 +1,4 @@
-//! Who is to have what: the group's epoch, the target assignment of that epoch, and the way to it.
+//! The group epoch, the target assignment for that epoch, and each member's reconciliation towards it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,19 +24,20 @@ use crate::group::{
     topics::{TopicView, TopicsView},
 };
 
-/// What a topic takes at most in a target's record, besides its partitions: its identity and two lengths.
+/// The maximum size of a topic in a target assignment record, excluding its partitions: the topic id and two lengths.
 const TOPIC_BYTES: usize = 32;
-/// What a partition takes in a target's record.
+/// The size of a partition in a target assignment record.
 const PARTITION_BYTES: usize = 4;
-/// What a target's record takes at most besides names and topics: versions and lengths.
+/// The maximum overhead of a target assignment record, excluding names and topics: versions and lengths.
 const FRAMING: usize = 64;
 
-/// Members and partitions up to which a target costs nothing that anybody would notice.
+/// The number of members plus partitions up to which the cost of computing an assignment is negligible.
 const SMALL: usize = 2_000;
-/// So many of them take a microsecond or less each, and the pause is a hundred times as long as they take.
+/// The number of members plus partitions per millisecond of pause. Each takes at most a microsecond to assign, so the
+/// pause is at least a hundred times as long as the computation.
 const PER_MS_OF_PAUSE: usize = 10;
 
-/// How long after a target of this size the next one may be computed.
+/// Returns the minimum delay in milliseconds between an assignment of this size and the next one.
 fn pause_after(size: usize) -> u64 {
     if size <= SMALL {
         return 0;
@@ -45,7 +46,7 @@ fn pause_after(size: usize) -> u64 {
 }
 
 impl ConsumerGroup {
-    /// Begins a new epoch if something changed, or if the topics look other than when the last one began.
+    /// Bumps the group epoch if `changed` is set, or if the subscribed topics have changed since the last bump.
     pub(super) fn follow_topics(&mut self, changed: bool, fx: &mut Effects<'_>) {
         let metadata_hash = self.hash_of(&fx.topics.view);
         self.topics_seen = Some(fx.topics.version);
@@ -62,8 +63,8 @@ impl ConsumerGroup {
         self.write(ConsumerChange::Group(Some(group)), fx);
     }
 
-    /// Over the topics that members subscribe to, as far as they are there, and over the racks of their
-    /// replicas, if some member has a rack: the same on every broker. 0 when there is none.
+    /// Hashes the existing subscribed topics, including their replicas' racks if any member has a rack. The hash is the
+    /// same on every broker, and 0 if there are no such topics.
     fn hash_of(&self, view: &TopicsView) -> i64 {
         let with_racks = self.ledger.knows_racks();
         let topics = self.ledger.topics().filter_map(|name| view.topic_by_name(name));
@@ -73,7 +74,7 @@ impl ConsumerGroup {
             } else {
                 topic.metadata_hash
             };
-            // A multiplication and a rotation, so that the order counts and nothing cancels out.
+            // Multiply and rotate, so that the order matters and no values cancel out.
             (hash ^ of_topic)
                 .wrapping_mul(0x9e37_79b9_7f4a_7c15)
                 .rotate_left(31)
@@ -81,7 +82,7 @@ impl ConsumerGroup {
         hash.cast_signed()
     }
 
-    /// The assignor that most members ask for, or the first of the settings.
+    /// Returns the assignor that most members request, or the first configured assignor.
     pub(super) fn assignor(&self, config: &GroupConfig) -> AssignorKind {
         let mut votes: BTreeMap<AssignorKind, usize> = BTreeMap::new();
         for (_, member) in self.ledger.members() {
@@ -96,7 +97,7 @@ impl ConsumerGroup {
         first.next().unwrap_or(AssignorKind::Uniform)
     }
 
-    /// What a member subscribes to, by what is there.
+    /// Returns the ids of the existing topics that a member subscribes to.
     fn wants(&self, member: &MemberSubscription, view: &TopicsView) -> BTreeSet<TopicId> {
         let pattern = member.pattern.as_ref();
         let resolved = pattern.and_then(|pattern| self.ledger.resolved(pattern));
@@ -107,12 +108,12 @@ impl ConsumerGroup {
             .collect()
     }
 
-    /// Computes the target of the group's epoch, if there is none and it is time.
+    /// Computes the target assignment for the group epoch, if it is missing and due.
     ///
-    /// A target takes as long as there are members and partitions. Where both are many and a thousand members join at
-    /// once, a target for each of them would leave the shard no time for other groups: so after a large one there is
-    /// a pause, and whoever joins meanwhile is in the next one. Until then it is a member without partitions; those that it
-    /// is to have are given up by others with their next heartbeats anyway.
+    /// The cost grows with the number of members and partitions. If a thousand members join a large group at once, one
+    /// assignment per join would starve the shard's other groups. A large assignment is therefore followed by a pause,
+    /// and members that join during it are included in the next assignment. Until then they have no partitions, but
+    /// they would have to wait for other members' heartbeats to release partitions anyway.
     pub(super) fn assign_if_due(&mut self, fx: &mut Effects<'_>) -> Result<(), Refusal> {
         let is_first = self.ledger.target_epoch() == GroupEpoch::JOINING;
         let is_due = is_first || fx.now.instant_ms >= self.assigns_not_before_ms;
@@ -128,7 +129,7 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// Computes the target assignment of the group's epoch and writes down what is new in it.
+    /// Computes the target assignment for the group epoch, and writes the entries that changed.
     fn assign(&mut self, fx: &mut Effects<'_>) -> Result<(), Refusal> {
         let mut targets = self.targets(fx);
         let mut changes = Vec::new();
@@ -161,8 +162,8 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// Refuses what a member says if its share of the next target could not be written down: no member of the
-    /// group would get anything new any more. `fresh` is the expression in it, if that is not known yet.
+    /// Rejects a subscription if the member's next target assignment would not fit in a record, because that would
+    /// block new assignments for the whole group. `fresh` is its regular expression, if that is new to the group.
     pub(super) fn check_share(
         &self,
         id: &MemberId,
@@ -182,7 +183,7 @@ impl ConsumerGroup {
         if FRAMING + names + sizes.sum::<usize>() <= fx.config.max_records_bytes {
             return Ok(());
         }
-        // All that it wants would not fit; its share of that may. This is rare enough to try it.
+        // The subscribed partitions would not all fit, but the member's share may. This is rare enough for a trial run.
         let mut tried = self.clone();
         if let Seat::Of(holder) = seat {
             let target = self.ledger.target(holder.as_str()).cloned();
@@ -206,8 +207,7 @@ impl ConsumerGroup {
     fn targets(&self, fx: &Effects<'_>) -> BTreeMap<MemberId, Assignment> {
         static NOTHING: Assignment = Assignment::new();
         let view = &*fx.topics.view;
-        // Most groups subscribe to the same in all their members, or to few different things: topics are
-        // looked up once for each of these.
+        // Most groups have one or a few distinct subscriptions, so look up the topics once for each.
         let mut wanted: Vec<BTreeSet<TopicId>> = Vec::new();
         let mut subscriptions: BTreeMap<(&BTreeSet<Arc<str>>, Option<&str>), usize> = BTreeMap::new();
         let mut last: Option<(&MemberSubscription, usize)> = None;
@@ -281,7 +281,7 @@ impl ConsumerGroup {
             return Err(Refusal::too_large("The member's assignment"));
         }
         self.write(change, fx);
-        // Members of the classic protocol have their time to join and to sync instead.
+        // Classic members have join and sync timers instead.
         let timeout_ms = self
             .ledger
             .subscription(id.as_str())

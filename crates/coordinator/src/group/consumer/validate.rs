@@ -1,4 +1,4 @@
-//! What a ConsumerGroupHeartbeat must say before any group is looked at.
+//! Validation of a ConsumerGroupHeartbeat request that does not depend on the group's state.
 
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use protocol::ErrorCode;
@@ -9,10 +9,10 @@ use crate::group::{
     ids::{GroupEpoch, fits},
 };
 
-/// From which version on members make their ids themselves (KIP-1082).
+/// The first version in which members generate their own ids (KIP-1082).
 const MEMBER_ID_REQUIRED: i16 = 1;
 
-/// Why a heartbeat is refused whatever its group is like, if it is.
+/// Returns the error for a heartbeat that is invalid in any group, or `None` if it is valid.
 pub(in super::super) fn refuse(
     api_version: i16,
     body: &ConsumerGroupHeartbeatRequest,
@@ -46,7 +46,7 @@ pub(in super::super) fn refuse(
         {
             return invalid("TopicPartitions must be empty when (re-)joining.");
         }
-        // An empty list, or an empty expression, is a member that subscribes to nothing.
+        // An empty list or an empty regular expression is valid and subscribes to nothing.
         if body.subscribed_topic_names.is_none() && body.subscribed_topic_regex.is_none() {
             return invalid(
                 "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
@@ -59,7 +59,7 @@ pub(in super::super) fn refuse(
     } else if epoch < GroupEpoch::AWAY {
         return invalid("MemberEpoch is invalid.");
     }
-    // The request's strings may be longer than those of a record.
+    // Requests allow longer strings than records do.
     let names = body.subscribed_topic_names.iter().flatten();
     let texts = [&body.instance_id, &body.rack_id, &body.subscribed_topic_regex];
     if !fits(&body.member_id)
@@ -68,7 +68,7 @@ pub(in super::super) fn refuse(
     {
         return invalid("A string in the request is too long.");
     }
-    // What is taken apart is bounded by what could be written down.
+    // Limit the lists to the size that a record could store, before they are processed.
     let names = body.subscribed_topic_names.iter().flatten();
     let owned = body.topic_partitions.iter().flatten();
     let names: usize = names.map(|name| name.len() + 1).sum();

@@ -1,4 +1,4 @@
-//! A classic group as it is written down: values of versions 0 to 4 under keys of version 2.
+//! The record of a classic group: key version 2, with value versions 0 to 4.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -10,27 +10,27 @@ use super::{
 };
 use crate::wire::{Reader, Writer};
 
-/// What outlives the coordinator of a classic group: one finished generation of it.
+/// The persistent state of a classic group: its last completed generation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMetadata {
-    /// What kind of group it is: `consumer`, `connect`, …; empty when it never had members.
+    /// The protocol type, such as `consumer` or `connect`. It is empty if the group never had members.
     pub protocol_type: Arc<str>,
     /// The generation.
     pub generation: GenerationId,
-    /// The protocol that its members agreed on; `None` without members.
+    /// The selected protocol, or `None` if the group has no members.
     pub protocol: Option<Arc<str>>,
     /// The member that made the assignment.
     pub leader: Option<MemberId>,
-    /// Since when the group is in its state, in milliseconds since 1970; `None` in old records.
+    /// When the group entered its state, in milliseconds since 1970. `None` in old records.
     pub state_timestamp_ms: Option<i64>,
     /// The members; none when the group is empty.
     pub members: Vec<MemberMetadata>,
 }
 
-/// One member of a group as it is written down.
+/// The persistent state of one member of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberMetadata {
-    /// Its id.
+    /// The member id.
     pub member_id: MemberId,
     /// Its `group.instance.id`, if it is a static member.
     pub instance_id: Option<InstanceId>,
@@ -40,20 +40,20 @@ pub struct MemberMetadata {
     pub client_host: Arc<str>,
     /// How long it may take to join again, in milliseconds.
     pub rebalance_timeout_ms: i32,
-    /// How long it may be silent, in milliseconds.
+    /// The rebalance timeout, in milliseconds.
     pub session_timeout_ms: i32,
-    /// What it said under the group's protocol.
+    /// The session timeout, in milliseconds.
     pub subscription: Bytes,
-    /// What the leader assigned to it.
+    /// The member's metadata for the selected protocol.
     pub assignment: Bytes,
 }
 
-/// What a version of the value has.
+/// A value version, with methods that tell which fields it has.
 #[derive(Clone, Copy)]
 struct Version(i16);
 
 impl Version {
-    /// The version that is written: the last one that is not flexible, as Kafka does (KIP-915).
+    /// The version that is written. As in Kafka, it is the last non-flexible version (KIP-915).
     const WRITTEN: i16 = 3;
 
     fn rebalance_timeout(self) -> bool {
@@ -91,7 +91,7 @@ impl GroupMetadata {
         } else {
             None
         };
-        // Each takes bytes, so that a false count ends with the record.
+        // Each element consumes input, so a bogus count fails at the end of the record.
         let mut members = Vec::new();
         for _ in 0..reader.count()? {
             members.push(MemberMetadata::read(&mut reader, version)?);
@@ -164,7 +164,7 @@ impl MemberMetadata {
             instance_id,
             client_id,
             client_host,
-            // Before there was one, members had the session timeout to join again.
+            // Before the rebalance timeout existed, members had to rejoin within the session timeout.
             rebalance_timeout_ms: rebalance_timeout.unwrap_or(session_timeout_ms),
             session_timeout_ms,
             subscription,

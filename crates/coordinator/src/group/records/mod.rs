@@ -1,11 +1,11 @@
 //! The records of `__consumer_offsets`, in Kafka's own schemas.
 //!
-//! A key begins with a version that also says what the record is about: 0 and 1 a committed offset,
-//! 2 a classic group, 3 to 8 and 16 groups of the KIP-848 protocol, others share and streams groups.
-//! A value begins with the version of its own schema. A null value is a tombstone.
+//! A key starts with a version that also identifies the record type: 0 and 1 are committed offsets, 2 is a classic
+//! group, 3 to 8 and 16 are KIP-848 groups, and the others are share and streams groups. A value starts with the
+//! version of its own schema. A null value is a tombstone.
 //!
-//! Written are key 1 with value 3 (value 1 for an offset with an expiry of its own), key 2 with value 3, and
-//! keys 3 to 8 and 16 with value 0: what Kafka 4 writes. Read are all versions that Kafka 4 reads.
+//! Ottla writes the same versions as Kafka 4: key 1 with value 3 (value 1 for an offset with its own expiry time), key
+//! 2 with value 3, and keys 3 to 8 and 16 with value 0. It reads all versions that Kafka 4 reads.
 
 mod consumer;
 mod group_metadata;
@@ -26,16 +26,16 @@ use super::ids::GroupId;
 pub use crate::runtime::CoordinatorRecord;
 use crate::wire::{Reader, WireError, Writer};
 
-/// A record that cannot be read. Its key's state stays as the records before it left it.
+/// Why a record cannot be decoded. Its key keeps the state from the preceding records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// Its bytes are not what its schema says.
+    /// The bytes do not match the schema.
     #[error(transparent)]
     Wire(#[from] WireError),
-    /// It is about something that this broker does not know; Kafka skips such records too.
+    /// The record type is unknown to this broker. Kafka also skips such records.
     #[error("records with keys of version {0} are not supported")]
     UnsupportedKey(i16),
-    /// Its value's schema is newer than this broker, or never was.
+    /// The value version is invalid or newer than this broker.
     #[error("version {version} of the values under keys of version {key} is not supported")]
     UnsupportedValue {
         /// The version of the key.
@@ -43,18 +43,18 @@ pub enum RecordError {
         /// The version of the value.
         version: i16,
     },
-    /// A group with the same member or the same static member twice, or members without a protocol.
+    /// The group has a duplicate member id or instance id, or has members but no protocol.
     #[error("the group in the record contradicts itself")]
     Inconsistent,
-    /// No group or member is ever in such an epoch.
+    /// The group epoch or member epoch is invalid.
     #[error("the record has an epoch {0}")]
     Epoch(i32),
-    /// No topic has such a partition.
+    /// The partition index is negative.
     #[error("the record has a partition {0}")]
     Partition(i32),
 }
 
-/// How many target assignments of KIP-848 groups these records begin.
+/// Counts the new target assignments of KIP-848 groups in these records.
 pub fn new_targets(records: &[CoordinatorRecord]) -> u64 {
     /// `ConsumerGroupTargetAssignmentMetadataKey`.
     const TARGET_EPOCH: [u8; 2] = 6_i16.to_be_bytes();
@@ -63,19 +63,19 @@ pub fn new_targets(records: &[CoordinatorRecord]) -> u64 {
     records.iter().filter(begins).count() as u64
 }
 
-/// A change of one key's state: what a record means.
+/// A decoded record: a change to the state of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// An offset was committed, or (`None`) forgotten.
+    /// An offset was committed or, with `None`, deleted.
     Offset(OffsetKey, Option<OffsetValue>),
-    /// A classic group was written down, or (`None`) deleted.
+    /// A classic group was stored or, with `None`, deleted.
     Classic(GroupId, Option<Arc<GroupMetadata>>),
-    /// Something about a group of the KIP-848 protocol.
+    /// A record of a KIP-848 group was changed.
     Consumer(GroupId, ConsumerChange),
 }
 
 impl Change {
-    /// The group that it is about.
+    /// Returns the id of the affected group.
     pub fn group(&self) -> &GroupId {
         match self {
             Self::Offset(key, _) => &key.group,

@@ -8,14 +8,14 @@ use protocol::{LeaderEpoch, Offset, PartitionIndex};
 use super::{super::ids::GroupId, RecordError};
 use crate::wire::{Reader, Writer};
 
-/// Whose offset, in which partition.
+/// The key of a committed offset: the group, topic and partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OffsetKey {
     /// The group.
     pub group: GroupId,
     /// The topic's name: Kafka's keys have no topic id.
     pub topic: Arc<str>,
-    /// The partition of it.
+    /// The partition index.
     pub partition: PartitionIndex,
 }
 
@@ -35,18 +35,18 @@ impl OffsetKey {
     }
 }
 
-/// An offset that a group committed, and what it said about it.
+/// A committed offset and its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetValue {
     /// The next offset to consume.
     pub offset: Offset,
     /// The epoch of the last record consumed, if the client knew it (KIP-320).
     pub leader_epoch: Option<LeaderEpoch>,
-    /// Whatever the client wanted to keep with it.
+    /// The client's metadata for the offset.
     pub metadata: Box<str>,
     /// When it was committed, in milliseconds since 1970.
     pub commit_timestamp_ms: i64,
-    /// When it expires whatever the group does, if the client said so (OffsetCommit below 5).
+    /// The explicit expiry time, if the client set a retention time (OffsetCommit versions below 5).
     pub expire_timestamp_ms: Option<i64>,
 }
 
@@ -82,8 +82,8 @@ impl OffsetValue {
         })
     }
 
-    /// Version 3; version 1, the only one with an expiry and one without the epoch, where there is
-    /// an expiry.
+    /// Encodes version 3, or version 1 if there is an expiry time. Only version 1 has that field, and it has no leader
+    /// epoch.
     pub(super) fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
         writer.i16(if self.expire_timestamp_ms.is_some() { 1 } else { 3 });

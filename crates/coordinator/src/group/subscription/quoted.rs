@@ -1,8 +1,8 @@
-//! `\Q…\E`, which RE2 knows and Java's `Pattern.quote` writes, in the syntax of the `regex` crate.
+//! Translates `\Q…\E` quoting, which RE2 supports and Java's `Pattern.quote` produces, for the `regex` crate.
 
 use std::borrow::Cow;
 
-/// The pattern with what stands between `\Q` and `\E` (or the end) escaped character by character.
+/// Returns the pattern with the text between `\Q` and `\E` (or the end) escaped character by character.
 pub(super) fn without_quotes(pattern: &str) -> Cow<'_, str> {
     if !pattern.contains(r"\Q") {
         return Cow::Borrowed(pattern);
@@ -17,7 +17,7 @@ pub(super) fn without_quotes(pattern: &str) -> Cow<'_, str> {
             plain.push_str(&::regex::escape(literal));
             rest = after;
         } else {
-            // An escape is a backslash and the character behind it, which may be a backslash too.
+            // An escape is a backslash and the next character, which may also be a backslash.
             let mut characters = rest.chars();
             plain.extend(characters.by_ref().take(2));
             rest = characters.as_str();
@@ -39,7 +39,7 @@ mod tests {
             (r"\Qa.b\E.*\Q+\E", r"a\.b.*\+"),
             (r"x\Qa.b", r"xa\.b"),
             (r"\Q\E", ""),
-            // A backslash that is escaped itself opens nothing.
+            // An escaped backslash does not start a quote.
             (r"\\Qa.b\\E", r"\\Qa.b\\E"),
             (r"ö\Q.\Eö\", r"ö\.ö\"),
         ] {

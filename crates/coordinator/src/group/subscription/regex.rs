@@ -1,8 +1,8 @@
-//! Regular expressions over topic names, as a member of the KIP-848 protocol may subscribe with.
+//! Regular expressions over topic names, for the subscriptions of KIP-848 members.
 //!
-//! Kafka's coordinator takes RE2's syntax and has it match whole names. The `regex` crate has that syntax
-//! but for `\C` and for `\Q…\E`, which is translated; it has some more (character class intersections).
-//! Both engines are linear in the name's length, and neither knows look-around or back-references.
+//! Kafka's coordinator uses RE2 syntax and matches whole names. The `regex` crate supports that syntax except for `\C`
+//! and `\Q…\E`, and the latter is translated. It also has extensions, such as character class intersections. Both
+//! engines run in time linear in the name's length, and neither supports look-around or back-references.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -12,32 +12,32 @@ use protocol::TopicName;
 use super::quoted::without_quotes;
 use crate::group::topics::TopicsView;
 
-/// Bytes that a pattern's text may have. Names have 249 at most.
+/// The maximum length of a pattern, in bytes. Topic names have at most 249.
 const TEXT_BYTES: usize = 1 << 10;
-/// Bytes that a compiled pattern may take. A pattern comes from a client and is kept as long as its
-/// group: `(a{1000}){1000}` must not take the broker's memory, and what is matched by a large one takes the
-/// time of all groups beside it: up to a step for each of its states and each character of each name.
+/// The maximum size of a compiled pattern, in bytes. A pattern comes from a client and lives as long as its group, so
+/// `(a{1000}){1000}` must not exhaust the broker's memory. A large pattern also delays the shard's other groups,
+/// because matching takes up to one step per state for each character of each name.
 const COMPILED_BYTES: usize = 64 << 10;
-/// Bytes that the engine's cache may take beside it while matching.
+/// The maximum size of the regex engine's cache for one pattern, in bytes.
 const CACHE_BYTES: usize = 256 << 10;
-/// How deep a pattern's groups may nest.
+/// The maximum nesting depth of a pattern.
 const NESTING: u32 = 64;
 
-/// Why a text is no pattern for topics. On the wire: `INVALID_REGULAR_EXPRESSION`.
+/// Why a topic pattern is invalid. Clients receive `INVALID_REGULAR_EXPRESSION`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
-    /// The text is not a regular expression of RE2's syntax.
+    /// The pattern is not valid RE2 syntax.
     #[error("SubscribedTopicRegex `{pattern}` is not a valid regular expression: {why}.")]
     Syntax {
-        /// The text.
+        /// The pattern.
         pattern: String,
-        /// What is wrong with it, in one line.
+        /// A one-line description of the error.
         why: String,
     },
-    /// The text is too long.
+    /// The pattern is too long.
     #[error("SubscribedTopicRegex is too long: it has {bytes} bytes, and may have {TEXT_BYTES}.")]
     TooLong {
-        /// The text's length.
+        /// The pattern's length in bytes.
         bytes: usize,
     },
     /// The expression would take too much memory.
@@ -45,12 +45,12 @@ pub enum PatternError {
         "SubscribedTopicRegex `{pattern}` is too large: compiled it would take more than {COMPILED_BYTES} bytes."
     )]
     TooLarge {
-        /// The text.
+        /// The pattern.
         pattern: String,
     },
 }
 
-/// A compiled regular expression that matches whole topic names. A clone shares it.
+/// A compiled regular expression that matches whole topic names. Clones share the compiled form.
 #[derive(Clone)]
 pub struct TopicPattern {
     pattern: String,
@@ -65,7 +65,7 @@ impl TopicPattern {
             return Err(PatternError::TooLong { bytes });
         }
         let unquoted = without_quotes(pattern);
-        // First by itself: what is wrong with `a)|(b` must not be hidden by what is put around it.
+        // Compile it alone first, because the enclosing group would hide the error in `a)|(b`.
         build(&unquoted).map_err(|error| refusal(pattern, &error))?;
         let whole_name = build(&format!(r"\A(?:{unquoted})\z")).map_err(|error| refusal(pattern, &error))?;
         Ok(Self {
@@ -84,7 +84,7 @@ impl TopicPattern {
         self.whole_name.is_match(topic.as_bytes())
     }
 
-    /// The names of the topics that it matches; internal topics are topics like others, as in Kafka.
+    /// Returns the names of the matching topics. As in Kafka, internal topics can match too.
     pub fn resolve(&self, topics: &TopicsView) -> BTreeSet<TopicName> {
         let names = topics.topics().map(|topic| &topic.name);
         names
@@ -117,8 +117,8 @@ fn build(pattern: &str) -> Result<Regex, ::regex::Error> {
             .nest_limit(NESTING)
             .build()
     };
-    // Names of topics are ASCII, and so are `\w` and `\d` in RE2. With all that Unicode knows as letters, two
-    // of them would be as large as a pattern may be; only what asks for Unicode by name (`\pL`) pays for it.
+    // Topic names are ASCII, as are `\w` and `\d` in RE2. With Unicode enabled, two such classes would reach the size
+    // limit. Enable it only for patterns that need it, such as `\pL`.
     match built(false) {
         Err(::regex::Error::Syntax(_)) => built(true),
         built => built,
@@ -130,7 +130,7 @@ fn refusal(pattern: &str, error: &::regex::Error) -> PatternError {
     match error {
         ::regex::Error::CompiledTooBig(_) => PatternError::TooLarge { pattern },
         error => {
-            // The crate draws the pattern with a marker below; its last line says what is wrong.
+            // The crate's message shows the pattern with a marker below it. The last line describes the error.
             let drawn = error.to_string();
             let why = drawn.lines().last().unwrap_or_default();
             let why = why.trim().trim_start_matches("error: ").to_owned();

@@ -1,8 +1,8 @@
-//! What is written in the transactions of producers: their records, and the markers that end them.
+//! Appends transactional records and the markers that end their transactions.
 //!
-//! The partition's log judges these by its own rules, and may refuse one while all is well. So the shard changes only
-//! when the log has taken them, by what also replays it. Until then nothing else is decided, or the state could change in
-//! another order than the log.
+//! The partition's log validates these appends itself, and may reject one even when it is healthy. The shard therefore
+//! changes only after the log has accepted them, through the same functions that replay them. No other job is processed
+//! in the meantime, or the state could change in a different order than the log.
 
 use std::collections::VecDeque;
 
@@ -25,7 +25,7 @@ impl<S: Shard> Job<S> {
     }
 }
 
-/// An append that is on its way into the log.
+/// An append that has been queued but has not completed.
 struct Appending<S: Shard> {
     ticket: AppendTicket,
     what: Appended<S>,
@@ -45,9 +45,9 @@ enum Appended<S: Shard> {
 }
 
 impl<S: Shard> Round<'_, S> {
-    /// Writes what the first jobs have to do with transactions, up to the first that has nothing.
+    /// Writes the transactional jobs at the front of the queue, up to the first other job.
     pub(super) async fn write_in_transactions(&mut self, jobs: &mut VecDeque<Job<S>>) {
-        // All are queued before the first is waited for.
+        // Queue all appends before waiting for the first.
         let mut appending = Vec::new();
         let mut bytes = 0;
         while bytes < ROUND_BYTES
@@ -78,7 +78,7 @@ impl<S: Shard> Round<'_, S> {
                         self.end = appended.base_offset.next();
                         self.shard.transaction_ended(end.producer_id, end.marker.end);
                     }
-                    // Whoever ordered the marker may have gone.
+                    // The marker's sender may have stopped waiting.
                     let _ = marked.send(appended.map(|_| ticket));
                 }
                 Appended::Records {
@@ -108,7 +108,7 @@ impl<S: Shard> Round<'_, S> {
         }
     }
 
-    /// `None`: there is nothing to write, and the request is answered.
+    /// Handles a transactional request and queues its records. Returns `None` if there are none, after responding.
     fn queue_records(
         &mut self,
         writer: TransactionWriter,
@@ -136,7 +136,7 @@ impl<S: Shard> Round<'_, S> {
         })
     }
 
-    /// Changes the shard as a load of the log would.
+    /// Applies appended records to the shard, as loading the log would.
     fn take_over(&mut self, producer: ProducerId, base: Offset, records: &[CoordinatorRecord]) {
         let mut offset = base;
         for record in records {

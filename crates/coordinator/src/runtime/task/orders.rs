@@ -1,4 +1,4 @@
-//! Orders of a shard leave once what they rest on is committed, and not before.
+//! Tests that a shard's commands are sent only once the records that they depend on are committed.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +11,7 @@ use super::super::loader::tests::support::{Broker, Cluster, ONE, TWO, eventually
 use super::super::shard::{LogRecord, Now};
 use super::*;
 
-/// Writes a record for each request, and orders something at once and something once it is committed.
+/// A shard that produces one record, one immediate command and one command that waits for the commit, per request.
 #[derive(Debug)]
 struct Clerk;
 

@@ -1,4 +1,4 @@
-//! What a member is to have (key 7), and what it has (key 8).
+//! The records for a member's target assignment (key 7) and current assignment (key 8).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,17 +10,17 @@ use super::super::{
 };
 use crate::wire::{Reader, Writer};
 
-/// How far a member is on the way to its target.
+/// A member's reconciliation state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MemberState {
-    /// It has what the target of its epoch gives it.
+    /// The member has the target assignment of its epoch.
     #[default]
     Stable,
-    /// It is to give partitions up, and has not said yet that it did.
+    /// The member must revoke partitions and has not acknowledged that yet.
     UnrevokedPartitions,
-    /// It waits for partitions that others have not given up yet.
+    /// The member is waiting for partitions that other members have not released yet.
     UnreleasedPartitions,
-    /// What a later version of Kafka calls it; such a member has to join anew.
+    /// A state from a newer Kafka version. The member must rejoin.
     Unknown,
 }
 
@@ -43,7 +43,7 @@ impl MemberState {
         }
     }
 
-    /// Its name, as Kafka writes it.
+    /// Returns Kafka's name for the state.
     pub fn name(self) -> &'static str {
         match self {
             Self::Stable => "STABLE",
@@ -54,24 +54,24 @@ impl MemberState {
     }
 }
 
-/// What a member has. A partition is its own from the heartbeat that gives it until the one in which it
-/// says that it gave it up.
+/// A member's current assignment. The member owns a partition from the heartbeat that assigns it until the heartbeat
+/// that acknowledges its revocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CurrentAssignment {
-    /// The epoch that it has reached; [`GroupEpoch::AWAY`] of a static member that will be back.
+    /// The member epoch. It is [`GroupEpoch::AWAY`] for a static member that has left temporarily.
     pub epoch: GroupEpoch,
-    /// The one before: the answer that told it the epoch may have been lost.
+    /// The previous member epoch, which is kept because the response with the new epoch may have been lost.
     pub previous_epoch: GroupEpoch,
-    /// How far it is.
+    /// The reconciliation state.
     pub state: MemberState,
-    /// What it has and keeps.
+    /// The partitions that the member owns and keeps.
     pub assigned: Assignment,
-    /// What it has and is to give up.
+    /// The partitions that the member owns and must revoke.
     pub revoking: Assignment,
 }
 
 impl Default for CurrentAssignment {
-    /// Of a member that has just come.
+    /// Returns the assignment of a member that has just joined.
     fn default() -> Self {
         Self {
             epoch: GroupEpoch::JOINING,
@@ -84,7 +84,7 @@ impl Default for CurrentAssignment {
 }
 
 impl CurrentAssignment {
-    /// Every partition that nobody else may have.
+    /// Iterates over the assigned and revoking partitions, which no other member may own.
     pub fn held(&self) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
         [&self.assigned, &self.revoking]
             .into_iter()
@@ -134,14 +134,14 @@ pub(super) fn write_target(assignment: &Assignment, writer: &mut Writer) {
 
 fn read_assignment(reader: &mut Reader<'_>) -> Result<Assignment, RecordError> {
     let mut assignment: Assignment = BTreeMap::new();
-    // Each takes bytes, so that a false count ends with the record.
+    // Each element consumes input, so a bogus count fails at the end of the record.
     for _ in 0..reader.count()? {
         let topic = TopicId(reader.uuid()?);
         let mut partitions = BTreeSet::new();
         for _ in 0..reader.count()? {
             partitions.insert(read_partition(reader)?);
         }
-        // Kafka 4.3 adds epochs of partitions, which only tell when a late commit is still good.
+        // Kafka 4.3 adds per-partition epochs here. They only determine whether a late commit is still valid.
         reader.tagged_fields()?;
         if !partitions.is_empty() {
             assignment.entry(topic).or_default().append(&mut partitions);

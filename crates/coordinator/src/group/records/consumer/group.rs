@@ -1,4 +1,4 @@
-//! What the records say of a group as a whole: its epoch, its target's, and (until Kafka 4.0) its topics.
+//! The group-level records: the group epoch, the target assignment epoch and, up to Kafka 4.0, the topic metadata.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -10,15 +10,15 @@ use super::{
 };
 use crate::wire::{Reader, Writer};
 
-/// The tag of the hash; Kafka has it since 4.1.
+/// The tag of the metadata hash, which Kafka added in 4.1.
 const METADATA_HASH: u32 = 0;
 
-/// The epoch of a group, and what its topics looked like then.
+/// A group's epoch, and the hash of its topics' metadata in that epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerGroupMetadata {
-    /// Grows whenever members, their subscriptions or the topics change.
+    /// The group epoch, which increases whenever the members, their subscriptions or the topics change.
     pub epoch: GroupEpoch,
-    /// Over the topics that the group subscribes to; 0 where an older record did not say.
+    /// The hash of the subscribed topics' metadata, or 0 if an older record has none.
     pub metadata_hash: i64,
 }
 
@@ -46,7 +46,7 @@ impl ConsumerGroupMetadata {
     }
 }
 
-/// Groups count from 0 on.
+/// Reads an epoch, which must not be negative.
 fn read_epoch(reader: &mut Reader<'_>) -> Result<GroupEpoch, RecordError> {
     match reader.i32()? {
         epoch if epoch >= 0 => Ok(GroupEpoch(epoch)),
@@ -65,8 +65,8 @@ pub(super) fn write_target_epoch(epoch: GroupEpoch, writer: &mut Writer) {
     writer.no_tagged_fields();
 }
 
-/// The topics of a group as Kafka wrote them down until 4.0. Nothing is built on them: a coordinator that
-/// finds them writes a tombstone with the group's next epoch, as Kafka 4.1 does.
+/// A group's topic metadata, as Kafka wrote it up to 4.0. It is not used. Like Kafka 4.1, a coordinator that finds this
+/// record writes a tombstone for it with the next group epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionMetadata {
     /// The topics.
@@ -76,19 +76,19 @@ pub struct PartitionMetadata {
 /// One topic in a [`PartitionMetadata`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicMetadata {
-    /// Its identity.
+    /// The topic id.
     pub id: TopicId,
-    /// Its name.
+    /// The topic name.
     pub name: Arc<str>,
-    /// How many partitions it had.
+    /// The number of partitions.
     pub partitions: i32,
-    /// The racks of partitions, where they were known.
+    /// The racks of each partition, if they were known.
     pub racks: Vec<(PartitionIndex, BTreeSet<Arc<str>>)>,
 }
 
 impl PartitionMetadata {
     pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
-        // Each takes bytes, so that a false count ends with the record; here and below.
+        // Here and below, each element consumes input, so a bogus count fails at the end of the record.
         let mut topics = Vec::new();
         for _ in 0..reader.count()? {
             topics.push(TopicMetadata::read(reader)?);

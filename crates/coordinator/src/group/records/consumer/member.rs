@@ -1,4 +1,4 @@
-//! A member and what it said of itself (key 5).
+//! The record for a member's metadata and subscription (key 5).
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -7,10 +7,10 @@ use bytes::Bytes;
 use super::super::{super::ids::InstanceId, RecordError};
 use crate::wire::{Reader, Writer};
 
-/// The tag of what only members of the classic protocol have.
+/// The tag of the metadata that only classic members have.
 const CLASSIC: u32 = 0;
 
-/// What a member said of itself, in all its heartbeats together or in its last JoinGroup.
+/// A member's metadata and subscription, accumulated from its heartbeats or taken from its last JoinGroup request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberSubscription {
     /// Its `group.instance.id`, if it is a static member.
@@ -21,33 +21,33 @@ pub struct MemberSubscription {
     pub client_id: Arc<str>,
     /// The address of its last request.
     pub client_host: Arc<str>,
-    /// The topics that it names.
+    /// The topics that it subscribes to by name.
     pub topics: BTreeSet<Arc<str>>,
-    /// The regular expression whose topics it wants besides; never an empty one.
+    /// The regular expression that it also subscribes to. It is never empty.
     pub pattern: Option<Arc<str>>,
-    /// How long it may take to give partitions up, in milliseconds.
+    /// The time within which it must revoke partitions, in milliseconds.
     pub rebalance_timeout_ms: i32,
-    /// The assignor that it asks for.
+    /// The server-side assignor that it requests.
     pub server_assignor: Option<Arc<str>>,
-    /// Set for a member that speaks the classic protocol.
+    /// The additional metadata of a member that uses the classic protocol.
     pub classic: Option<ClassicProtocols>,
 }
 
-/// What a member of the classic protocol says in its JoinGroup besides.
+/// The additional metadata from a classic member's JoinGroup request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClassicProtocols {
-    /// How long it may be silent, in milliseconds.
+    /// The session timeout, in milliseconds.
     pub session_timeout_ms: i32,
-    /// In the order in which it prefers them.
+    /// The supported protocols, in order of preference.
     pub protocols: Vec<SupportedProtocol>,
 }
 
-/// A protocol that a classic member supports, and what it says under it (a consumer: its subscription).
+/// A protocol that a classic member supports, with the member's metadata for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SupportedProtocol {
-    /// The protocol.
+    /// The protocol name.
     pub name: Arc<str>,
-    /// What the member says under it.
+    /// The member's metadata for this protocol. For a consumer, this is its subscription.
     pub metadata: Bytes,
 }
 
@@ -57,7 +57,7 @@ impl MemberSubscription {
         let rack_id = reader.nullable_string()?.map(Arc::from);
         let client_id = reader.string()?.into();
         let client_host = reader.string()?.into();
-        // Each takes bytes, so that a false count ends with the record.
+        // Each element consumes input, so a bogus count fails at the end of the record.
         let mut topics = BTreeSet::new();
         for _ in 0..reader.count()? {
             topics.insert(reader.string()?.into());
@@ -69,7 +69,7 @@ impl MemberSubscription {
         let mut classic = None;
         reader.known_tagged_fields(|tag, mut field| {
             if tag == CLASSIC {
-                // A structure that may be null begins with a byte that says whether it is.
+                // A nullable struct starts with a byte that is negative for null.
                 if field.i8()? >= 0 {
                     classic = Some(ClassicProtocols::read(&mut field)?);
                 }
@@ -99,7 +99,7 @@ impl MemberSubscription {
         for topic in &self.topics {
             writer.string(topic);
         }
-        // As Kafka: no expression is an empty one.
+        // Like Kafka, write a missing regular expression as an empty string.
         writer.string(self.pattern.as_deref().unwrap_or_default());
         writer.i32(self.rebalance_timeout_ms);
         writer.nullable_string(self.server_assignor.as_deref());

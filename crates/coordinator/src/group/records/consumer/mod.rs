@@ -1,8 +1,8 @@
-//! Groups of the KIP-848 protocol as they are written down: keys of versions 3 to 8 and 16.
+//! The records of KIP-848 groups, which have key versions 3 to 8 and 16.
 //!
-//! Such a group is many small records, so that a heartbeat writes only what it changed: the group's epoch
-//! and its target's, and for each member what it said, what it is to have and what it has. All values are
-//! of version 0 and flexible; keys are not.
+//! A group is stored as many small records, so that a heartbeat writes only what it changed. There are records for the
+//! group epoch and the target assignment epoch, and for each member's metadata, target assignment and current
+//! assignment. All values have version 0 and use the flexible encoding. Keys do not use it.
 
 mod assignment;
 mod group;
@@ -29,39 +29,38 @@ use super::{
 };
 use crate::wire::{Reader, Writer};
 
-/// A change of one key of a group of the KIP-848 protocol; `None` stands for a tombstone.
+/// A change to one key of a KIP-848 group. `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConsumerChange {
     /// Key 3: the group's epoch.
     Group(Option<ConsumerGroupMetadata>),
-    /// Key 4: the partitions of its topics, which Kafka wrote until 4.0. It is read and forgotten.
+    /// Key 4: the topic metadata that Kafka wrote up to 4.0. It is read only so that it can be deleted.
     PartitionMetadata(Option<Arc<PartitionMetadata>>),
     /// Key 5: a member and what it subscribes to.
     Member(MemberId, Option<Arc<MemberSubscription>>),
     /// Key 6: the epoch for which the target assignment was computed.
     TargetEpoch(Option<GroupEpoch>),
-    /// Key 7: what a member is to have.
+    /// Key 7: a member's target assignment.
     Target(MemberId, Option<Arc<Assignment>>),
-    /// Key 8: what a member has, and how far it is on its way to its target.
+    /// Key 8: a member's current assignment and reconciliation state.
     Current(MemberId, Option<Arc<CurrentAssignment>>),
-    /// Key 16: the topics that a regular expression stands for.
+    /// Key 16: the topics that a regular expression matches.
     Pattern(Arc<str>, Option<Arc<ResolvedPattern>>),
 }
 
 impl ConsumerChange {
-    /// Whether this is a key's version.
+    /// Whether this key version belongs to a KIP-848 group.
     pub(super) fn has_key(version: i16) -> bool {
         matches!(version, 3..=8 | 16)
     }
 
-    /// Reads what stands behind the group's id in a key of one of these versions, to its end, and the
-    /// value.
+    /// Decodes the rest of a key after the group id, and the value.
     pub(super) fn decode(
         version: i16,
         mut key: Reader<'_>,
         value: Option<&[u8]>,
     ) -> Result<Self, RecordError> {
-        /// A value of the only version that there is.
+        /// Decodes a value of version 0, the only version that exists.
         fn read<'a, T>(
             key: i16,
             value: Option<&'a [u8]>,
@@ -110,7 +109,7 @@ impl ConsumerChange {
         Ok(change)
     }
 
-    /// The version of the key, and what stands behind the group's id in it.
+    /// Returns the key version, and the string that follows the group id in the key.
     pub(super) fn key(&self) -> (i16, Option<&str>) {
         match self {
             Self::Group(_) => (3, None),
@@ -123,7 +122,7 @@ impl ConsumerChange {
         }
     }
 
-    /// The value; `None` for a tombstone.
+    /// Encodes the value. Returns `None` for a tombstone.
     pub(super) fn encode_value(&self) -> Option<Bytes> {
         let mut writer = Writer::default();
         writer.i16(0);
@@ -140,7 +139,7 @@ impl ConsumerChange {
         Some(writer.finish())
     }
 
-    /// Whether it only takes something away.
+    /// Whether the change is a tombstone.
     pub fn is_tombstone(&self) -> bool {
         match self {
             Self::Group(value) => value.is_none(),

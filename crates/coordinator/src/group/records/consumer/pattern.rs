@@ -1,26 +1,26 @@
-//! The topics that a regular expression stood for when it was last looked at (key 16).
+//! The record for a resolved regular expression (key 16).
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::super::RecordError;
 use crate::wire::{Reader, Writer};
 
-/// What a regular expression stands for.
+/// The result of resolving a regular expression against the topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResolvedPattern {
     /// The topics whose names it matches.
     pub topics: BTreeSet<Arc<str>>,
-    /// The offset of the metadata that was looked at, in Kafka. Here 0, which is older than any: whoever
-    /// loads the record looks anew.
+    /// In Kafka, the offset of the metadata that was used. Ottla writes 0, which is older than any metadata, so a
+    /// coordinator that loads the record resolves the expression again.
     pub version: i64,
-    /// When that was, in milliseconds since 1970.
+    /// When the expression was resolved, in milliseconds since 1970.
     pub timestamp_ms: i64,
 }
 
 impl ResolvedPattern {
     pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
         let mut topics = BTreeSet::new();
-        // Each takes bytes, so that a false count ends with the record.
+        // Each element consumes input, so a bogus count fails at the end of the record.
         for _ in 0..reader.count()? {
             topics.insert(reader.string()?.into());
         }
