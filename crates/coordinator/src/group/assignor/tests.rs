@@ -1,4 +1,4 @@
-//! What holds of every assignment, for any members, topics and earlier assignments.
+//! Properties of every assignment, for arbitrary members, topics and previous assignments.
 
 mod market;
 mod racks;
@@ -20,7 +20,7 @@ use crate::group::{
 
 type Assignments = BTreeMap<MemberId, Assignment>;
 
-/// A member, and all that a [`MemberSpec`] borrows.
+/// A member that owns the data that a [`MemberSpec`] borrows.
 #[derive(Clone, Debug)]
 struct Member {
     id: MemberId,
@@ -30,7 +30,7 @@ struct Member {
     assigned: Assignment,
 }
 
-/// A group, and what it is to be assigned.
+/// A group and the topics to assign.
 #[derive(Clone, Debug)]
 struct Group {
     members: Vec<Member>,
@@ -46,7 +46,7 @@ fn partitions(indexes: impl IntoIterator<Item = i32>) -> BTreeSet<PartitionIndex
 }
 
 impl Group {
-    /// Topics with so many partitions; members `m0`, `m1`, … that subscribe to the topics of these numbers.
+    /// Creates topics with these partition counts, and members `m0`, `m1`, … that subscribe to them by index.
     fn new(topics: &[usize], subscriptions: &[&[usize]]) -> Self {
         let topics = topics.iter().enumerate().map(|(number, &partitions)| {
             let name = TopicName::new(&format!("t{number}")).expect("a topic's name");
@@ -83,7 +83,7 @@ impl Group {
         kind.assign(&self.problem())
     }
 
-    /// `uniform` for different subscriptions, for as long as anything can be made more even.
+    /// Runs `uniform` for different subscriptions until the balance cannot improve.
     fn assign_to_the_end(&self) -> Assignments {
         let problem = self.problem();
         let mut members = problem.members.clone();
@@ -96,7 +96,7 @@ impl Group {
         table.into_assignments(&members)
     }
 
-    /// The group once its members have what they were assigned.
+    /// Returns the group with `assignments` as its previous assignment.
     fn with(mut self, assignments: &Assignments) -> Self {
         for member in &mut self.members {
             member.assigned = assignments.get(&member.id).cloned().unwrap_or_default();
@@ -104,7 +104,7 @@ impl Group {
         self
     }
 
-    /// How many partitions their members lose.
+    /// Counts the partitions that move away from their previous owners.
     fn lost(&self, assignments: &Assignments) -> usize {
         let had = self
             .members
@@ -119,7 +119,7 @@ impl Group {
         .sum()
     }
 
-    /// Every partition that somebody subscribes to.
+    /// Returns all subscribed partitions.
     fn subscribed(&self) -> BTreeSet<(TopicId, PartitionIndex)> {
         let ids: BTreeSet<TopicId> = self
             .members
@@ -133,7 +133,7 @@ impl Group {
             .collect()
     }
 
-    /// Every member is answered, and every partition goes to one member that subscribes to it.
+    /// Checks that every member has an entry, and that every partition goes to exactly one subscriber.
     fn check_complete(&self, assignments: &Assignments) -> Result<(), TestCaseError> {
         let ids: BTreeSet<&MemberId> = self.members.iter().map(|member| &member.id).collect();
         prop_assert_eq!(assignments.keys().collect::<BTreeSet<_>>(), ids);
@@ -156,13 +156,13 @@ fn size(assignment: &Assignment) -> usize {
     assignment.values().map(BTreeSet::len).sum()
 }
 
-/// Any earlier assignment: of partitions that others have too, that are gone, of topics that are gone.
+/// An arbitrary previous assignment. It may include duplicate partitions, missing partitions and deleted topics.
 fn any_assignment() -> impl Strategy<Value = Assignment> {
     let partitions = prop::collection::btree_set((-1_i32..9).prop_map(PartitionIndex), 1..6);
     prop::collection::btree_map((0_usize..6).prop_map(topic), partitions, 0..5)
 }
 
-/// A group whose members all subscribe to the same topics, or each to its own.
+/// An arbitrary group with identical or individual subscriptions.
 fn any_group(same: bool) -> impl Strategy<Value = Group> {
     let topics = prop::collection::vec(0_usize..8, 0..6);
     let subscription = || prop::collection::btree_set((0_usize..6).prop_map(topic), 0..6);
@@ -175,7 +175,7 @@ fn any_group(same: bool) -> impl Strategy<Value = Group> {
             .enumerate()
             .map(|(number, (own, assigned, instance))| Member {
                 id: MemberId::from(format!("m{number}")),
-                // No two members have the same.
+                // Instance ids are unique.
                 instance: instance.map(|any| InstanceId::from(format!("i{any}-{number}"))),
                 rack: None,
                 topics: if same { everybodys.clone() } else { own },
@@ -224,7 +224,7 @@ proptest! {
         let topics = now.members[0].topics.clone();
         now.members.drain(..left.min(now.members.len() - 1));
         for number in 0..joined {
-            // Between the others in the order of the ids.
+            // The new id sorts between the existing ones.
             let id = MemberId::from(format!("m0-{number}"));
             let (topics, assigned) = (topics.clone(), Assignment::new());
             now.members.push(Member { id, instance: None, rack: None, topics, assigned });
@@ -234,7 +234,7 @@ proptest! {
 
         let had: Vec<usize> = now.members.iter().map(|member| size(&member.assigned)).collect();
         let (least, larger) = (now.subscribed().len() / had.len(), now.subscribed().len() % had.len());
-        // Beyond the larger share everything must go, and the larger share is not for everybody.
+        // Partitions above the larger quota must move, and only some members get the larger quota.
         let beyond: usize = had.iter().map(|had| had.saturating_sub(least + 1)).sum();
         let too_many = had.iter().filter(|&&had| had > least).count().saturating_sub(larger);
         prop_assert_eq!(now.lost(&after), beyond + too_many);

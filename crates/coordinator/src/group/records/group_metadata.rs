@@ -38,13 +38,13 @@ pub struct MemberMetadata {
     pub client_id: Arc<str>,
     /// The address that it joined from.
     pub client_host: Arc<str>,
-    /// How long it may take to join again, in milliseconds.
-    pub rebalance_timeout_ms: i32,
     /// The rebalance timeout, in milliseconds.
-    pub session_timeout_ms: i32,
+    pub rebalance_timeout_ms: i32,
     /// The session timeout, in milliseconds.
-    pub subscription: Bytes,
+    pub session_timeout_ms: i32,
     /// The member's metadata for the selected protocol.
+    pub subscription: Bytes,
+    /// The assignment that the leader computed for the member.
     pub assignment: Bytes,
 }
 

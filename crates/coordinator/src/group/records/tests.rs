@@ -1,4 +1,4 @@
-//! Golden bytes, written out by hand from Kafka's schemas, and what foreign bytes may not do.
+//! Golden bytes derived directly from Kafka's schemas, and tests with malformed input.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -6,7 +6,7 @@ use protocol::{LeaderEpoch, Offset, PartitionIndex};
 
 use super::{super::ids::GenerationId, *};
 
-/// Puts pieces of bytes together.
+/// Concatenates byte strings.
 macro_rules! bytes {
     ($($piece:expr),* $(,)?) => {{
         let mut all: Vec<u8> = Vec::new();
@@ -293,7 +293,7 @@ proptest! {
                                          expire in prop::option::of(0i64..)) {
         let value = OffsetValue {
             offset: Offset(offset),
-            // Version 1, which alone has an expiry, has no epoch.
+            // Only version 1 has an expiry time, and it has no leader epoch.
             leader_epoch: epoch.filter(|_| expire.is_none()).map(LeaderEpoch),
             metadata: metadata.into(),
             commit_timestamp_ms: at,

@@ -1,4 +1,4 @@
-//! A shard on a bench: its log, its clock, and everything that was asked and answered.
+//! A test fixture for a group shard, with its log, its clock and all requests and responses.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -37,20 +37,20 @@ pub(super) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// The identity of a topic of this name.
+/// Derives a topic id from a topic name.
 pub(super) fn topic_id(name: &str) -> TopicId {
     TopicId(Uuid::from_u128(
         name.bytes().fold(1, |id, byte| id << 8 | u128::from(byte)),
     ))
 }
 
-/// What a consumer says that wants these topics.
+/// Encodes a consumer's subscription to these topics.
 pub(super) fn subscription(topics: &[&str]) -> Bytes {
     let topics = topics.iter().map(|topic| Arc::from(*topic)).collect();
     Subscription::write(&topics)
 }
 
-/// The error of an answer; of one about several things, the first.
+/// Returns a response's error code, or the first one if it has several.
 pub(super) fn error_of(reply: &GroupReply) -> ErrorCode {
     let code = match reply {
         GroupReply::Join(reply) => reply.error_code,
@@ -143,12 +143,12 @@ pub(super) fn commit(member_id: &str, generation: i32, topic: &str, offset: i64)
         .with_topics(vec![topic])
 }
 
-/// The question for an offset of partition 0 of a topic; for all with no topic.
+/// An OffsetFetch request for partition 0 of a topic, or for all topics with `None`.
 pub(super) fn fetch(topic: Option<&str>) -> GroupRequest {
     fetch_of("g", topic, true)
 }
 
-/// The same of any group, and also as the offset was before a transaction that is under way.
+/// Like [`fetch`], for any group and with a choice of `require_stable`.
 pub(super) fn fetch_of(group: &str, topic: Option<&str>, require_stable: bool) -> GroupRequest {
     let topics = topic.map(|topic| {
         vec![
@@ -165,27 +165,27 @@ pub(super) fn fetch_of(group: &str, topic: Option<&str>, require_stable: bool) -
     }
 }
 
-/// A shard and what surrounds it.
+/// A shard and its simulated environment.
 #[derive(Debug)]
 pub(super) struct Bench {
     pub(super) shard: GroupShard,
     pub(super) now: Now,
     /// All records that were returned, in order.
     pub(super) log: Vec<CoordinatorRecord>,
-    /// How long the log was after each outcome: the records of one are one batch.
+    /// The log length after each outcome. The records of one outcome form one batch.
     pub(super) batches: Vec<usize>,
-    /// How long the log was after each event: a batch may be of several.
+    /// The log length after each event. A batch may contain several events.
     pub(super) events: Vec<usize>,
     view: Arc<TopicsView>,
-    /// The answers that were given, with the length of the log that they wait for.
+    /// The responses, each with the log length that it waits for.
     pub(super) answers: BTreeMap<ReplyToken, (Answer, usize)>,
     versions: BTreeMap<ReplyToken, i16>,
-    /// How many targets were computed.
+    /// The number of target assignments computed.
     pub(super) targets: u64,
-    /// A shard that only replays the log, and how much of it it has.
+    /// A shard that only replays the log. `followed` is its position.
     follower: GroupShard,
     followed: usize,
-    /// Whether after each outcome a replay of the whole log is compared with the shard.
+    /// Whether to compare the shard with a full replay of the log after each outcome.
     pub(super) replays_every_outcome: bool,
 }
 
@@ -242,14 +242,14 @@ impl Bench {
         }
     }
 
-    /// A shard that knows nothing but a log.
+    /// Builds a shard by replaying a log.
     fn replay(&self, log: &[CoordinatorRecord]) -> GroupShard {
         let mut shard = GroupShard::new(self.shard.config.clone());
         follow(&mut shard, log);
         shard
     }
 
-    /// Takes an answer: the only one to its request, in a form that the request's version has.
+    /// Records a response. It must be the only one for its request, and must encode in the request's version.
     fn take(&mut self, answer: Answer) {
         encode(&answer.reply, self.versions[&answer.token]);
         check_barrier(&answer);
@@ -284,7 +284,7 @@ impl Bench {
         )
     }
 
-    /// Sends a request that is answered at once.
+    /// Sends a request that gets an immediate response.
     pub(super) fn ask(&mut self, version: i16, request: GroupRequest) -> GroupReply {
         let token = self.send(version, request);
         self.answer(token).expect("answered at once")
@@ -308,12 +308,12 @@ impl Bench {
         }
     }
 
-    /// The error of the answer; `None` while there is none.
+    /// Returns the response's error code, or `None` if there is no response yet.
     pub(super) fn error(&self, token: ReplyToken) -> Option<ErrorCode> {
         self.answer(token).as_ref().map(error_of)
     }
 
-    /// Lets time pass, with whatever comes due on the way.
+    /// Advances the clock and fires the timers that become due.
     pub(super) fn pass(&mut self, ms: u64) {
         let end_ms = self.now.instant_ms + ms;
         while let Some(due) = self.shard.next_deadline().filter(|due| *due <= end_ms) {
@@ -332,8 +332,8 @@ impl Bench {
         self.now.instant_ms = instant_ms;
     }
 
-    /// Ends this coordinator; another one begins with what is in the log, and would begin with the same
-    /// however much of that is compacted.
+    /// Replaces the coordinator with one loaded from the log, and checks that compaction would not change the loaded
+    /// state.
     pub(super) fn fail_over(&mut self) {
         let mut next = self.replay(&self.log);
         self.follower = self.replay(&self.log);
@@ -353,7 +353,7 @@ impl Bench {
         self.shard.loaded(self.now);
     }
 
-    /// Topics with so many partitions each; their identities are [`topic_id`]s.
+    /// Sets the topics and their partition counts. Their ids come from [`topic_id`].
     pub(super) fn set_topics(&mut self, topics: &[(&str, usize)]) {
         let nowhere: &[&str] = &[];
         let topics = topics
@@ -362,7 +362,7 @@ impl Bench {
         self.set_topics_in_racks(&topics.collect::<Vec<_>>());
     }
 
-    /// The same, with the racks of each partition's replicas.
+    /// Sets the topics with the racks of each partition's replicas.
     pub(super) fn set_topics_in_racks(&mut self, topics: &[(&str, Vec<&[&str]>)]) {
         let topics = topics.iter().map(|(name, partitions)| {
             let racks = partitions.iter().map(|racks| {
@@ -381,7 +381,7 @@ impl Bench {
         topic.expect("assigned topics are there").name.to_string()
     }
 
-    /// Sends a ConsumerGroupHeartbeat, which is answered at once.
+    /// Sends a ConsumerGroupHeartbeat request and returns its immediate response.
     pub(super) fn beat(&mut self, body: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
         let token = self.send_beat(1, body);
         match self.answer(token) {
@@ -399,7 +399,7 @@ impl Bench {
         self.send(version, request)
     }
 
-    /// The requests that are not answered yet.
+    /// Returns the number of requests without a response.
     pub(super) fn open(&self) -> usize {
         self.versions.len() - self.answers.len()
     }
@@ -421,8 +421,8 @@ impl Bench {
         }
     }
 
-    /// A stable group of the given size in its first generation, and the members' ids, the leader's
-    /// first. Member number n is assigned "n".
+    /// Creates a stable group in its first generation, and returns the member ids, leader first. Member number n is
+    /// assigned "n".
     pub(super) fn stable(&mut self, size: usize) -> Vec<String> {
         let ids = self.completing(size);
         let texts: Vec<String> = (0..size).map(|n| n.to_string()).collect();
@@ -445,7 +445,7 @@ impl Bench {
         let tokens: Vec<ReplyToken> = (0..size)
             .map(|_| self.send_join(3, join("", &["range"])))
             .collect();
-        // The delay goes on while members join.
+        // The initial delay is extended while members join.
         self.pass(6_000);
         let ids: Vec<String> = tokens
             .iter()
@@ -469,7 +469,7 @@ fn follow(shard: &mut GroupShard, log: &[CoordinatorRecord]) {
     }
 }
 
-/// A log as a cleaner leaves it that has got so far: of each key the last record, if that says anything.
+/// Compacts the first `clean` records of a log. Only each key's last record remains, and tombstones are optional.
 fn compacted(log: &[CoordinatorRecord], clean: usize, keeps_tombstones: bool) -> Vec<CoordinatorRecord> {
     let (clean, dirty) = log.split_at(clean);
     let places = clean.iter().enumerate();
@@ -483,8 +483,8 @@ fn compacted(log: &[CoordinatorRecord], clean: usize, keeps_tombstones: bool) ->
     kept.map(|(_, record)| record).chain(dirty).cloned().collect()
 }
 
-/// What the coordinator that wrote the records knows besides them is what follows from them, wherever a group
-/// has not moved on since.
+/// Checks that the writer's in-memory state matches the replayed state, for groups that have not changed since their
+/// last record.
 fn compare_at_rest(wrote: &GroupShard, replayed: &GroupShard) {
     for (id, replayed) in &replayed.groups {
         match (&wrote.groups[id].group, &replayed.group) {
@@ -501,7 +501,7 @@ fn compare_at_rest(wrote: &GroupShard, replayed: &GroupShard) {
     }
 }
 
-/// Whatever rests on records waits for them.
+/// Checks that a response that depends on records waits for their commit.
 fn check_barrier(answer: &Answer) {
     let shows_records = match &answer.reply {
         GroupReply::Join(_)
@@ -523,7 +523,7 @@ fn check_barrier(answer: &Answer) {
     }
 }
 
-/// An answer can be sent in the version of its request.
+/// Checks that a response can be encoded in its request's version.
 fn encode(reply: &GroupReply, version: i16) {
     let mut bytes = BytesMut::new();
     let encoded = match reply.clone() {

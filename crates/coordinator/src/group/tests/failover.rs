@@ -1,5 +1,5 @@
-//! Random lives of two groups, with coordinators that die and take with them what was not
-//! committed: what clients were told stays true.
+//! A randomized test of two classic groups, with failovers that lose uncommitted records. Every response that a client
+//! received must stay valid.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -12,30 +12,30 @@ use super::{
 };
 use crate::group::{Barrier, GroupConfig, GroupId, GroupReply, GroupRequest, ReplyToken, records::Change};
 
-/// What the leader shares out: one letter is one partition.
+/// The partitions that the leader assigns, one per letter.
 const PARTITIONS: &str = "abcdefg";
 const GROUPS: [&str; 2] = ["g", "h"];
 const CLIENTS: usize = 6;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// A client does what comes next for it.
+    /// A client takes its next step.
     Act(usize),
-    /// A client joins, whatever it is doing; with another protocol first.
+    /// A client joins regardless of its state, optionally preferring another protocol.
     JoinAnyway(usize, bool),
-    /// A client syncs in a generation that may be another one.
+    /// A client syncs with a generation that may be wrong.
     SyncAnyway(usize, i32),
-    /// A client's process dies and begins anew.
+    /// A client's process restarts.
     Restart(usize),
     Leave(usize),
     Commit(usize),
-    /// Someone commits without being a member.
+    /// A client commits without being a member.
     CommitAlone(usize),
     DeleteGroup(usize),
-    /// Everything appended so far is committed, and answers that waited are delivered.
+    /// All appended records are committed, and the waiting responses are delivered.
     Replicate,
     Pass(u64),
-    /// The coordinator dies; of what is not committed, the next one finds the first so many.
+    /// The coordinator fails. The next one keeps this much of the uncommitted log.
     FailOver(usize),
 }
 
@@ -64,21 +64,21 @@ enum Phase {
     Synced,
 }
 
-/// A client as it sees itself.
+/// A client's own state.
 #[derive(Clone, Debug, Default)]
 struct Client {
     member_id: String,
     generation: i32,
     phase: Phase,
-    /// Whom it is to assign to, if it leads.
+    /// For a leader: the members to assign to.
     leads: Option<Vec<String>>,
-    /// Of a leader: it may go on with what was assigned before.
+    /// For a leader: whether it may skip the assignment.
     skips: bool,
     owns: String,
     waits_for: Option<ReplyToken>,
 }
 
-/// What a request was, for when its answer comes.
+/// The context of a request, kept until its response arrives.
 #[derive(Clone, Copy, Debug)]
 struct Asked {
     client: usize,
@@ -93,16 +93,15 @@ struct World {
     /// How much of the log is committed.
     committed: usize,
     delivered: BTreeSet<ReplyToken>,
-    /// What is committed: only groups without members are forgotten, and generations only grow until then.
+    /// The committed state. Only groups without members are deleted, and generations never decrease until then.
     replica: Replica,
-    /// Who owns which partition in which generation of which life of a group: what clients were
-    /// told, for good.
+    /// The owner that clients were told for each group, incarnation, generation and partition. It must never change.
     owners: BTreeMap<(&'static str, usize, i32, char), String>,
-    /// The generation of the last assignment that someone was told.
+    /// The generation of the last delivered assignment.
     generations: BTreeMap<(&'static str, usize), i32>,
-    /// Generations whose leader did not know whom to assign to.
+    /// Generations whose leader did not know the members.
     unled: BTreeSet<(&'static str, i32)>,
-    /// The last commit that was acknowledged, of each group, and where in the log it is at the latest.
+    /// Each group's last acknowledged commit, and an upper bound on its log position.
     acknowledged: BTreeMap<&'static str, (i64, usize)>,
     next_offset: i64,
 }
@@ -118,7 +117,7 @@ fn instance_of(client: usize) -> Option<String> {
 
 impl World {
     fn new() -> Self {
-        // So short that groups and offsets expire again and again.
+        // Short enough for groups and offsets to expire frequently.
         let config = GroupConfig {
             offsets_retention_ms: 30_000,
             offsets_retention_check_interval_ms: 5_000,
@@ -157,7 +156,7 @@ impl World {
         let body = join(&self.clients[client].member_id, protocols)
             .with_group_id(text(group_of(client)).into())
             .with_group_instance_id(instance_of(client).map(|id| text(&id)));
-        // Old clients are among them, which are not told their id first.
+        // Include old clients, which do not get MEMBER_ID_REQUIRED.
         let version = [9, 9, 3, 8, 5, 4][client];
         let token = self.bench.send_join(version, body);
         self.ask(client, token, None);
@@ -267,7 +266,7 @@ impl World {
 
     fn fail_over(&mut self, found: usize) {
         let kept = self.committed.saturating_add(found).min(self.bench.log.len());
-        // Whoever waits for what is not committed hears of it no more.
+        // Responses that wait for uncommitted records are lost.
         let lost: Vec<ReplyToken> = self
             .bench
             .answers
@@ -295,9 +294,9 @@ impl World {
         }
     }
 
-    /// Delivers what may be told.
+    /// Delivers the responses whose barrier has been reached.
     fn deliver(&mut self) {
-        // A classic group is one record: each is looked at by itself.
+        // A classic group is a single record, so check after each record.
         self.replica.follow(&self.bench.log, 1..=self.committed);
         let ready: Vec<(ReplyToken, GroupReply, usize)> = self
             .bench
@@ -316,7 +315,7 @@ impl World {
         }
     }
 
-    /// Takes an answer that waited for the log up to there.
+    /// Handles a response that waited for the log to be committed up to `upto`.
     fn take(&mut self, token: ReplyToken, asked: Asked, reply: &GroupReply, upto: usize) {
         let client = asked.client;
         let error = error_of(reply);
@@ -369,7 +368,7 @@ impl World {
         }
     }
 
-    /// A client is told what it owns.
+    /// Records the assignment that a client received.
     fn own(&mut self, client: usize, life: usize, generation: i32, share: &str) {
         let group = group_of(client);
         let who = instance_of(client).unwrap_or_else(|| format!("client-{client}"));
@@ -385,7 +384,7 @@ impl World {
         *last = generation;
     }
 
-    /// In a group that is stable everything is shared out, each partition once, as its leader said.
+    /// Checks that a stable group has each partition assigned exactly once, as its leader decided.
     fn check_stable(&self) {
         let snapshot = self.bench.shard.snapshot();
         for group in GROUPS {
@@ -403,8 +402,8 @@ impl World {
         }
     }
 
-    /// What was acknowledged is there, or something later; unless it was forgotten after that, which the replica
-    /// sees happen to groups without members only.
+    /// Checks that the last acknowledged commit, or a later one, survives unless it was deleted. The replica checks
+    /// that only groups without members are deleted.
     fn check_commits(&self) {
         let snapshot = self.bench.shard.snapshot();
         for (&group, &(offset, upto)) in &self.acknowledged {
@@ -424,8 +423,8 @@ impl World {
         }
     }
 
-    /// Left alone, everyone gets its share and everything is shared. All begin anew: a leader that was
-    /// made to sync before it knew the members left some without a share.
+    /// Checks that without further faults, all members get a share and all partitions are assigned. All clients restart
+    /// first, because a leader that was forced to sync before it knew the members left some without a share.
     fn settle(&mut self) {
         self.bench.replays_every_outcome = false;
         self.clients = vec![Client::default(); CLIENTS];

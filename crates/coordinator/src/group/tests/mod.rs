@@ -1,4 +1,4 @@
-//! The shard as its clients and its log see it.
+//! Tests for the group shard, through its requests and its log.
 
 mod bench;
 mod consumer;

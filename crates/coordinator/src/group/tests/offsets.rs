@@ -1,4 +1,4 @@
-//! Committed offsets: what is kept, how long, and what is refused.
+//! Tests for the storage, retention and validation of committed offsets.
 
 use kafka_protocol::messages::OffsetCommitRequest;
 use protocol::ErrorCode;
@@ -8,7 +8,7 @@ use crate::group::{GroupConfig, GroupReply, GroupRequest, records::Change};
 
 const HOUR: u64 = 3_600_000;
 
-/// A bench on which offsets live for an hour and are looked after every minute.
+/// Creates a fixture with an offset retention of one hour and a check interval of one minute.
 fn bench() -> Bench {
     Bench::with(GroupConfig {
         offsets_retention_ms: HOUR as i64,
@@ -21,7 +21,7 @@ fn commits(bench: &mut Bench, body: OffsetCommitRequest) -> ErrorCode {
     error_of(&bench.ask(8, GroupRequest::CommitOffsets(body)))
 }
 
-/// Lets time pass in which a member is heard of.
+/// Advances the clock while a member keeps heartbeating.
 fn pass_with(bench: &mut Bench, id: &str, ms: u64) {
     let step = SESSION_MS as u64 / 2;
     for _ in 0..ms / step {
@@ -82,7 +82,7 @@ fn metadata_has_a_limit() {
         body.topics[0].partitions[0].committed_metadata = Some(text(metadata));
         body
     };
-    // Counted as Kafka does: ten characters, whatever bytes they take.
+    // Like Kafka, count ten characters regardless of their size in bytes.
     for (metadata, code) in [
         ("0123456789", ErrorCode::None),
         ("öööööööööö", ErrorCode::None),
@@ -150,11 +150,11 @@ fn offsets_of_a_group_without_members_expire_by_their_commit() {
 fn a_clock_that_the_cluster_does_not_share_expires_nothing() {
     let mut bench = bench();
     commits(&mut bench, commit("", -1, "t", 1));
-    // This machine's clock is put forward; that of the cluster goes on as before.
+    // This node's clock jumps forward, but the cluster time does not.
     bench.now.wall_ms += 30 * 24 * HOUR as i64;
     bench.pass(HOUR / 2);
     assert_eq!(bench.committed("t"), 1);
-    // Nobody says what time it is.
+    // The cluster time is unknown.
     let cluster_ms = bench.now.deletion_ms.take();
     bench.pass(HOUR);
     assert_eq!(bench.committed("t"), 1);
@@ -188,11 +188,11 @@ fn offsets_of_a_group_with_members_stay_while_it_consumes_the_topic() {
         assert_eq!(commits(&mut bench, commit(&ids[0], 1, topic, 5)), ErrorCode::None);
     }
     pass_with(&mut bench, &ids[0], 2 * HOUR);
-    // Nobody consumes the other one.
+    // No member subscribes to the other topic.
     assert_eq!((bench.committed("t"), bench.committed("other")), (5, -1));
     assert_eq!(bench.state(), "Stable");
 
-    // From now on the time counts since the group became empty.
+    // Retention now counts from the time at which the group became empty.
     bench.ask(5, GroupRequest::Leave(leave(&ids[0], None)));
     bench.pass(HOUR - 60_000);
     bench.fail_over();
@@ -233,7 +233,7 @@ fn deleting_a_group_or_a_topic_leaves_tombstones() {
     bench.ask(5, GroupRequest::Leave(leave(&ids[0], None)));
     let reply = bench.ask(2, GroupRequest::Delete(text("g").into()));
     assert_eq!(error_of(&reply), ErrorCode::None);
-    // The topic's, that the group is empty, its offset's and its own.
+    // The topic's tombstone, the empty group's record, its offset's tombstone and the group's tombstone.
     assert_eq!((bench.state(), bench.log.len() - before), ("Dead", 4));
     bench.fail_over();
     assert_eq!((bench.state(), bench.committed("t")), ("Dead", -1));

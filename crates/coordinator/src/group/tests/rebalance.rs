@@ -1,4 +1,4 @@
-//! From one generation to the next, and who is left behind.
+//! Tests for classic rebalances, and for members that miss them.
 
 use kafka_protocol::messages::JoinGroupRequest;
 use protocol::ErrorCode;
@@ -56,7 +56,7 @@ fn a_pending_member_is_waited_for_until_it_leaves() {
     let asked = bench.send_join(4, join("", &["range"]));
     let pending = bench.joined(asked).member_id;
     let again = bench.send_join(9, join(&ids[0], &["range"]));
-    // Everyone joined but the one that was just told its id.
+    // All members have joined, except the one that just received its id.
     assert_eq!((bench.error(again), bench.state()), (None, "PreparingRebalance"));
     let left = bench.ask(5, GroupRequest::Leave(leave(&pending, None)));
     assert_eq!(error_of(&left), ErrorCode::None);
@@ -68,7 +68,7 @@ fn the_first_rebalance_waits_for_more_members_but_not_for_ever() {
     let mut bench = Bench::new();
     let body = || -> JoinGroupRequest { join("", &["range"]).with_rebalance_timeout_ms(10_000) };
     let first = bench.send_join(3, body());
-    // Somebody joins in each delay of three seconds; the rebalance timeout ends it.
+    // A member joins during each three-second delay, until the rebalance timeout ends the wait.
     for _ in 0..3 {
         bench.pass(2_900);
         bench.send_join(3, body());
@@ -78,7 +78,7 @@ fn the_first_rebalance_waits_for_more_members_but_not_for_ever() {
     assert_eq!(bench.state(), "CompletingRebalance");
     assert_eq!(bench.joined(first).members.len(), 4);
 
-    // Without another member, one delay is all.
+    // Without another member, there is only one delay.
     let mut bench = Bench::new();
     bench.send_join(3, body());
     bench.pass(2_999);
@@ -100,12 +100,12 @@ fn members_beyond_the_limit_are_refused() {
         assert_eq!(bench.error(token), full);
     }
     assert_eq!(bench.state(), "Stable");
-    // Both are there again: nobody else finds a place in that rebalance.
+    // Both members have rejoined, so there is no room for another in this rebalance.
     bench.send_join(5, join(&ids[0], &["range"]));
     bench.send_join(5, join(&ids[1], &["range"]));
     assert_eq!(bench.state(), "CompletingRebalance");
 
-    // A limit that became lower: the last to join again is left out.
+    // After the limit is lowered, the last member to rejoin is rejected.
     let mut bench = Bench::new();
     let ids = bench.stable(2);
     bench.shard.config.group_max_size = 1;
@@ -132,10 +132,10 @@ fn a_generation_is_handed_out_when_its_leader_has_assigned() {
     assert_eq!(reply.protocol_type.as_deref(), Some("consumer"));
     assert_eq!(reply.protocol_name.as_deref(), Some("range"));
     assert_eq!(&bench.synced(follower).assignment[..], b"b");
-    // It was forgotten, and asks later.
+    // The leader omitted this member, which syncs later.
     let late = send_sync(&mut bench, &ids[2], 1);
     assert_eq!(&bench.synced(late).assignment[..], b"");
-    // Nobody is late with its sync.
+    // No member misses the sync deadline.
     for _ in 0..5 {
         bench.pass(SESSION - 1);
         for id in &ids {
@@ -213,7 +213,7 @@ fn a_silent_member_is_given_up() {
     assert_eq!(bench.state(), "PreparingRebalance");
     assert_eq!(heartbeats(&mut bench, &ids[1], 1), ErrorCode::UnknownMemberId);
 
-    // While the generation is made: who waits for the leader is told to join again.
+    // In CompletingRebalance, members that wait for the leader are told to rejoin.
     let mut bench = Bench::new();
     let ids = bench.completing(2);
     let waits = send_sync(&mut bench, &ids[1], 1);
@@ -222,7 +222,7 @@ fn a_silent_member_is_given_up() {
     assert_eq!(heartbeats(&mut bench, &ids[0], 1), ErrorCode::UnknownMemberId);
     assert_eq!(heartbeats(&mut bench, &ids[1], 1), ErrorCode::RebalanceInProgress);
 
-    // While members join: the rebalance goes on without it, and whoever waits is not silent.
+    // In PreparingRebalance, the rebalance continues without it, and parked members do not expire.
     let mut bench = Bench::new();
     let ids = bench.stable(2);
     let waits = bench.send_join(5, join(&ids[0], &["range"]));
@@ -230,7 +230,7 @@ fn a_silent_member_is_given_up() {
     assert_eq!(bench.joined(waits).generation_id, 2);
     assert_eq!(bench.joined(waits).members.len(), 1);
 
-    // Alone: the group is empty, and that is written down.
+    // If it was the only member, the group becomes empty and is written to the log.
     let mut bench = Bench::new();
     bench.stable(1);
     bench.pass(SESSION);
@@ -261,7 +261,7 @@ fn a_new_member_that_waits_too_long_is_to_come_again() {
         heartbeats(&mut bench, &ids[0], 1);
     }
     assert_eq!(bench.error(new), Some(ErrorCode::UnknownMemberId));
-    // The one that is there has the rest of its time.
+    // The remaining member still has the rest of its timeout.
     let again = bench.send_join(5, join(&ids[0], &["range"]));
     assert_eq!(bench.joined(again).members.len(), 1);
 }
@@ -323,8 +323,7 @@ fn the_protocol_is_what_most_prefer_of_what_all_support() {
     ];
     bench.pass(6_000);
     for token in tokens {
-        // "range" is not everyone's; the first member then votes for "sticky": two each, and the
-        // first by name wins.
+        // Not all members support "range", so the first votes for "sticky". The vote is tied, and the first name wins.
         assert_eq!(bench.joined(token).protocol_name.as_deref(), Some("coop"));
     }
 }
@@ -359,7 +358,7 @@ fn a_member_that_no_batch_holds_is_not_let_in() {
     let token = bench.send_join(3, saying(1_000));
     assert_eq!(bench.error(token), Some(ErrorCode::UnknownServerError));
     assert_eq!((bench.state(), bench.open(), bench.log.len()), ("Dead", 0, 0));
-    // What just passes can be written down.
+    // The largest accepted request fits in a record.
     let passes = (0..1_000).rev().find_map(|bytes| {
         let token = bench.send_join(3, saying(bytes));
         bench.error(token).is_none().then_some((bytes, token))

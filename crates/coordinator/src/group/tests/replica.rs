@@ -1,5 +1,4 @@
-//! A replica of the log: it takes over what is committed, event by event, and holds what it sees against what
-//! it saw before.
+//! A model replica that applies the committed log event by event, and checks each state against the previous one.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +6,7 @@ use crate::group::{
     CoordinatorRecord, GroupConfig, GroupId, GroupKind, GroupShard, GroupSnapshot, records::Change,
 };
 
-/// How the records of a group look between two events.
+/// A summary of a group's records between two events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Look {
     kind: GroupKind,
@@ -19,7 +18,7 @@ struct Look {
 }
 
 impl Look {
-    /// Of a group that has a record; offsets alone are none.
+    /// Summarizes a group. Returns `None` if it only has offsets.
     fn at(snapshot: &GroupSnapshot) -> Option<Self> {
         if let Some(group) = &snapshot.group {
             let statics = group.members.iter().filter(|member| member.instance_id.is_some());
@@ -47,13 +46,13 @@ impl Look {
     }
 }
 
-/// What is committed, as a replica of it knows it.
+/// A replica's view of the committed log.
 #[derive(Debug)]
 pub(super) struct Replica {
     shard: GroupShard,
-    /// How much of the log it has.
+    /// The number of records applied.
     upto: usize,
-    /// Where in the log a group was forgotten: what comes after is another life of it.
+    /// The log positions at which each group was deleted. Later records belong to a new incarnation.
     ends: BTreeMap<GroupId, Vec<usize>>,
 }
 
@@ -66,7 +65,7 @@ impl Replica {
         }
     }
 
-    /// Takes over the log up to each of these places between two events, in ascending order.
+    /// Applies the log up to each of these event boundaries, which must be in ascending order.
     pub(super) fn follow(&mut self, log: &[CoordinatorRecord], ends: impl IntoIterator<Item = usize>) {
         for end in ends {
             if end > self.upto {
@@ -107,24 +106,24 @@ impl Replica {
             .collect()
     }
 
-    /// Which life of a group it is at a place in the log: in each, generations begin anew.
+    /// Returns a group's incarnation at a log position. Generations restart in each incarnation.
     pub(super) fn life(&self, group: &str, at: usize) -> usize {
         let ends = self.ends.get(group).map_or(&[][..], Vec::as_slice);
         ends.iter().filter(|end| **end <= at).count()
     }
 }
 
-/// Whether a group was forgotten by an event; only one without members is. As long as it is not, its generation
-/// or epoch only grows, whichever protocol it speaks.
+/// Whether an event deleted a group, which is only allowed without members. Otherwise its generation or epoch must not
+/// decrease, under either protocol.
 fn has_ended(before: Look, after: Option<Look>) -> bool {
-    // A classic static member in the place of the last one of the KIP-848 protocol founds the group anew.
+    // A classic static member that replaces the last KIP-848 member recreates the group.
     let is_replaced = before.kind == GroupKind::Consumer && (before.members, before.statics) == (1, 1);
     match after {
         None => {
             assert!(before.members == 0 || is_replaced, "{before:?} is deleted");
             true
         }
-        // An empty group is of whatever protocol the next member speaks.
+        // An empty group takes the protocol of its next member.
         Some(after) if before.members == 0 && after.kind != before.kind => true,
         Some(after) => {
             assert!(before.number <= after.number, "{after:?} after {before:?}");

@@ -1,4 +1,4 @@
-//! What every request gets in every state: Kafka's error codes as a table.
+//! A table of Kafka's error codes for every request in every group state.
 
 use kafka_protocol::messages::{
     ListGroupsRequest, OffsetDeleteRequest,
@@ -16,7 +16,7 @@ use crate::group::{GroupReply, GroupRequest};
 /// No error.
 const OK: ErrorCode = ErrorCode::None;
 
-/// The states that a group can be in; those with members have two, and the first leads.
+/// The group states. Groups with members have two, and the first is the leader.
 const STATES: [&str; 5] = [
     "Dead",
     "Empty",
@@ -25,7 +25,7 @@ const STATES: [&str; 5] = [
     "Stable",
 ];
 
-/// A group "g" in that state, and the ids of its members (of those it had).
+/// Creates group "g" in this state, and returns the ids of its current or former members.
 fn group_in(state: &str) -> (Bench, Vec<String>) {
     let mut bench = Bench::new();
     let ids = match state {
@@ -39,7 +39,7 @@ fn group_in(state: &str) -> (Bench, Vec<String>) {
                 bench.ask(3, GroupRequest::Leave(leave(id, None)));
             }
         }
-        // The second joins with something new, the first is still missing.
+        // The second member rejoins with a new protocol, and the first has not rejoined yet.
         "PreparingRebalance" => {
             bench.send_join(5, join(&ids[1], &["range", "new"]));
         }
@@ -61,7 +61,7 @@ fn delete_offsets(topic: &str) -> GroupRequest {
     )
 }
 
-/// Sends a request to a group in each state; `None` stands for one that waits.
+/// Sends a request to a group in each state. `None` means that the request is parked.
 fn expect(
     name: &str,
     version: i16,
@@ -85,7 +85,7 @@ fn request_join(member_id: &str, protocols: &[&str]) -> GroupRequest {
     }
 }
 
-/// One code in every state.
+/// Expects the same code in every state.
 fn always(code: ErrorCode) -> [Option<ErrorCode>; 5] {
     [Some(code); 5]
 }
@@ -131,10 +131,10 @@ fn join_group() {
         [
             Some(UnknownMemberId),
             Some(UnknownMemberId),
-            // It was the one missing.
+            // It was the last member to rejoin.
             Some(OK),
             Some(OK),
-            // It wants to assign anew.
+            // The leader triggers a rebalance.
             None,
         ],
     );
@@ -445,7 +445,7 @@ fn group_ids_that_no_record_holds_are_refused() {
         }
         let token = bench.send_join(9, join("", &["range"]).with_group_id(id()));
         assert_eq!(bench.error(token), Some(of_members));
-        // As in Kafka, which deletes the group without a name, and no offset of it.
+        // Kafka also allows deleting the group with the empty id, but not its individual offsets.
         let delete = OffsetDeleteRequest::default().with_group_id(id());
         let reply = bench.ask(0, GroupRequest::DeleteOffsets(delete));
         assert_eq!(error_of(&reply), of_members);
@@ -482,7 +482,7 @@ fn names_that_no_record_holds_are_refused() {
     assert!(bench.log.is_empty());
 }
 
-/// A member's protocols are compared with all others': their number is bounded before any group is looked at.
+/// A member's protocols are compared with those of all other members, so their number is limited up front.
 #[test]
 fn a_member_supports_a_bounded_number_of_protocols() {
     let names: Vec<String> = (0..257).map(|at| format!("p{at}")).collect();
@@ -493,7 +493,7 @@ fn a_member_supports_a_bounded_number_of_protocols() {
     assert_eq!(bench.state(), "Dead");
 }
 
-/// A whole request is refused with a code that clients take there for what it means.
+/// A rejected request gets an error code that clients handle for that API.
 #[test]
 fn what_cannot_be_answered_now_is_refused_in_the_clients_terms() {
     let refused = |request: GroupRequest, error| error_of(&request.refused(5, error));
@@ -521,7 +521,7 @@ fn a_group_without_its_last_offset_is_there_to_be_deleted() {
         assert_eq!(delete(&mut bench), ErrorCode::None);
         assert_eq!(delete(&mut bench), GroupIdNotFound);
     }
-    // Nobody deletes it: it goes with the next look for what has expired.
+    // If nobody deletes the group, the next expiry check removes it.
     bench.ask(8, commit);
     bench.ask(0, delete_offsets("t"));
     bench.pass(11 * 60_000);

@@ -18,7 +18,7 @@ fn beat(bench: &mut Bench, id: &str, instance_id: &str, generation: i32) -> Erro
 /// A stable group of the static members "a" (the leader) and "b".
 fn stable(bench: &mut Bench) -> [String; 2] {
     let tokens = ["a", "b"].map(|name| bench.send_join(9, static_join("", name, &["range"])));
-    // Nobody is told to come again with an id: instances cannot pile up.
+    // Static members get no MEMBER_ID_REQUIRED, because their instance ids prevent duplicates.
     bench.pass(6_000);
     let ids = tokens.map(|token| bench.joined(token).member_id.to_string());
     bench.send(5, GroupRequest::Sync(sync(&ids[1], 1, &[])));
@@ -40,7 +40,7 @@ fn a_restarted_member_goes_on_without_a_rebalance() {
     assert_eq!(reply.leader.as_str(), ids[0]);
     assert!(!reply.skip_assignment && reply.members.is_empty());
     assert_ne!(reply.member_id.as_str(), ids[1]);
-    // It asks for what it had; the process before it is fenced.
+    // It syncs to get its previous assignment, and the old process is fenced.
     let token = bench.send(5, GroupRequest::Sync(sync(&reply.member_id, 1, &[])));
     assert_eq!(&bench.synced(token).assignment[..], b"1");
     assert_eq!(beat(&mut bench, &ids[1], "b", 1), ErrorCode::FencedInstanceId);
@@ -55,7 +55,7 @@ fn a_restarted_member_goes_on_without_a_rebalance() {
     assert_eq!(bench.error(late), Some(ErrorCode::FencedInstanceId));
     let late = bench.ask(5, GroupRequest::Leave(leave(&ids[1], Some("b"))));
     assert_eq!(error_of(&late), ErrorCode::FencedInstanceId);
-    // The new id outlives the coordinator.
+    // The new id survives a failover.
     bench.fail_over();
     assert_eq!(beat(&mut bench, &reply.member_id, "b", 1), ErrorCode::None);
 }
@@ -69,7 +69,7 @@ fn a_restarted_leader_is_told_not_to_assign_anew() {
     assert!(reply.skip_assignment);
     assert_eq!(reply.leader, reply.member_id);
     assert_eq!(reply.members.len(), 2);
-    // A client that cannot be told so does not learn that it leads.
+    // A client that cannot be told to skip the assignment is not told that it is the leader.
     let token = bench.send_join(8, static_join("", "a", &["range"]));
     let older = bench.joined(token);
     assert_eq!(older.leader, reply.member_id);
@@ -110,7 +110,7 @@ fn a_restart_while_members_wait_fences_the_one_that_waits() {
     assert_eq!(bench.joined(restarted).generation_id, 2);
     assert_eq!(bench.joined(other).leader, bench.joined(restarted).member_id);
 
-    // While it waits for its assignment: the leader would assign to an id that is no more.
+    // While it waits for its assignment. The leader would assign to the old member id.
     let waits = bench.send(5, GroupRequest::Sync(sync(&ids[1], 2, &[])));
     let restarted = bench.send_join(9, static_join("", "b", &["range"]));
     assert_eq!(bench.error(waits), Some(ErrorCode::FencedInstanceId));
@@ -155,7 +155,7 @@ fn a_rebalance_that_nobody_joins_waits_for_sessions_to_end() {
     bench.pass(3_000);
     let id = bench.joined(token).member_id.to_string();
     bench.send(5, GroupRequest::Sync(sync(&id, 1, &[])));
-    // Someone comes and goes again.
+    // Another member joins and leaves.
     let other = bench.send_join(4, join("", &["range"]));
     let other = bench.joined(other).member_id.to_string();
     bench.send_join(4, join(&other, &["range"]));
@@ -185,7 +185,8 @@ fn a_member_that_takes_no_time_does_not_stop_the_clock() {
     for id in &ids {
         bench.send(5, GroupRequest::Sync(sync(id, 1, &[])));
     }
-    // It comes back with no time at all, and the only other member goes: nobody joins, at once.
+    // It returns with a zero timeout, and the only other member leaves. The join phase then ends immediately without
+    // members.
     bench.send_join(9, body(0));
     assert_eq!(bench.state(), "Stable");
     bench.ask(5, GroupRequest::Leave(leave(&ids[1], None)));

@@ -1,4 +1,4 @@
-//! Loads of logs that are whole, damaged in places, or not committed.
+//! Tests for loading intact, damaged and uncommitted logs.
 
 #[path = "../../../../replication/tests/support/mod.rs"]
 pub(in super::super) mod support;
@@ -20,7 +20,7 @@ use crate::runtime::clock::tests::Unset;
 
 const EPOCH: LeaderEpoch = LeaderEpoch(0);
 
-/// What a group commits once.
+/// A record with one offset commit for a group.
 fn commit(group: usize) -> CoordinatorRecord {
     let key = OffsetKey {
         group: name(group).as_str().into(),
@@ -55,12 +55,12 @@ async fn append_all(partition: &Partition, records: Vec<CoordinatorRecord>) {
         .expect("appended");
 }
 
-/// The leader of a partition of which it has the only replica, with a batch for each of so many groups.
+/// Starts the leader of a single-replica partition, with one batch for each of `groups` groups.
 pub(in super::super) async fn sole_leader(groups: usize) -> (Broker, Arc<Partition>) {
     sole_leader_with(&[], groups).await
 }
 
-/// The same, with settings of the topic.
+/// Like [`sole_leader`], with topic settings.
 pub(in super::super) async fn sole_leader_with(
     settings: &[(&str, &str)],
     groups: usize,
@@ -138,8 +138,8 @@ fn overwrite(path: &PathBuf, at: usize, with: u8) {
 #[tokio::test]
 async fn a_damaged_batch_is_skipped_and_all_others_load() {
     const GROUPS: usize = 60;
-    // In a record, where the header still leads on; in the length, which leads nowhere; in the magic; a base
-    // offset that the log does not reach.
+    // Damage a record, leaving the header valid; the batch length; the magic byte; and the base offset, moving it past
+    // the log end.
     for (at, with) in [(70, 0xff), (8, 0x7f), (16, 9), (0, 0x7f)] {
         for damaged in [0, 31, GROUPS - 1] {
             let (broker, partition) = sole_leader(GROUPS).await;
@@ -153,7 +153,7 @@ async fn a_damaged_batch_is_skipped_and_all_others_load() {
     }
 }
 
-/// Base offsets lie outside the checksum: the batches behind one that became larger are not passed over.
+/// The checksum does not cover the base offset. If damage increases it, the following batches must not be skipped.
 #[tokio::test]
 async fn a_base_offset_that_leads_past_sound_batches_costs_its_own() {
     const GROUPS: usize = 60;
@@ -176,7 +176,7 @@ async fn batches_of_several_records_that_contradict_each_other_do_not_hold_a_loa
     }
     committed(&partition).await;
     let (path, positions) = file_of(&broker, &partition);
-    // The fourth batch says that it begins at 3.
+    // The fourth batch claims to start at offset 3.
     overwrite(&path, positions[3] + 7, 3);
     let loaded = load_now(&partition).await.expect("loads");
     let gone: Vec<_> = (10..20).collect();
@@ -186,7 +186,7 @@ async fn batches_of_several_records_that_contradict_each_other_do_not_hold_a_loa
 
 #[test]
 fn a_batch_that_is_found_and_never_read_is_left_behind() {
-    // What is found is always the batch of these offsets, sound by itself.
+    // The search always finds the batch with these offsets, which looks intact on its own.
     let batch = 10..1000;
     let (mut from, mut tries, mut turns) = (Offset(batch.start), Tries::default(), 0);
     while from < Offset(batch.end) {
@@ -197,7 +197,7 @@ fn a_batch_that_is_found_and_never_read_is_left_behind() {
         turns += 1;
     }
     assert_eq!(turns, i64::from(TRIES) + batch.end - batch.start);
-    // Behind it, everything is tried as often again.
+    // After that batch, the retry count is reset.
     tries.found(from, Offset(batch.end + 10));
     assert_eq!(tries.asked(from), from);
 }

@@ -1,4 +1,4 @@
-//! What others get while the jobs that were taken at once are decided in several rounds.
+//! Tests that other work makes progress while jobs that were dequeued together take several rounds.
 
 use std::sync::atomic::AtomicUsize;
 
@@ -16,7 +16,7 @@ use crate::group_runtime::{GroupCall, GroupContext};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// A task with jobs that wait for it, so that it takes them all at once.
+/// Creates a task with jobs already queued, so that it dequeues them all at once.
 pub(super) fn with_jobs(
     partition: &Arc<Partition>,
     jobs: Vec<Job<GroupShard>>,
@@ -46,7 +46,7 @@ fn look(look: impl FnOnce() + Send + 'static) -> Job<GroupShard> {
     Job::Look(Box::new(move |_| look()))
 }
 
-/// Holds the worker until the round in which this is called is over time.
+/// Blocks the worker thread until the current round exceeds its time limit.
 fn use_up_the_round() {
     let began = Instant::now();
     while began.elapsed() <= ROUND_TIME {
@@ -78,7 +78,7 @@ fn commit() -> (Job<GroupShard>, oneshot::Receiver<Result<GroupReply, ErrorCode>
     (job, answer)
 }
 
-/// Runs a task until its last job tells the outcome.
+/// Runs a task until its last job reports the outcome.
 async fn outcome_of<T>(task: ShardTask<GroupShard>, outcome: oneshot::Receiver<T>) -> T {
     let stop = task.stop.clone();
     let running = tokio::spawn(task.run());
@@ -97,7 +97,7 @@ async fn what_is_committed_is_answered_between_two_rounds_of_the_same_jobs() {
     let jobs = vec![
         commit,
         look(use_up_the_round),
-        // The next round has this alone, and lasts until the commit of the last one is committed.
+        // This job is alone in the next round, and blocks until the previous round's record is committed.
         look(move || {
             tokio::task::block_in_place(|| {
                 let began = Instant::now();

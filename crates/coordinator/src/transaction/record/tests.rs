@@ -1,4 +1,4 @@
-//! Records byte by byte, as Kafka's schema has them.
+//! Golden bytes for the records in Kafka's schema.
 
 use proptest::prelude::*;
 
@@ -8,7 +8,7 @@ fn topic(name: &str) -> TopicName {
     TopicName::new(name).expect("a topic's name")
 }
 
-/// What has every field.
+/// A transaction with every field set.
 fn full() -> Transaction {
     let partitions = [("a", 3), ("a", 7), ("bc", 0)];
     Transaction {
@@ -85,7 +85,7 @@ fn records_are_kafkas_byte_for_byte() {
     let no_list = b"\xff\xff\xff\xff";
     for (transaction, level, bytes) in [
         (&full(), FeatureLevel::Tagged, full_bytes()),
-        // There is no other place for what it says.
+        // Only version 1 can store these fields.
         (&full(), FeatureLevel::Plain, full_bytes()),
         (&plain, FeatureLevel::Plain, plain_bytes),
         (&empty, FeatureLevel::Plain, empty_bytes(b"\0\0", no_list, b"")),

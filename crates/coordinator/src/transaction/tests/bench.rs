@@ -1,4 +1,4 @@
-//! A shard with its log and its clock, and short words for what it is asked.
+//! A test fixture for a transaction shard, with its log, its clock and request builders.
 
 use protocol::batch::{TransactionEnd, TransactionVersion};
 use protocol::{CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicName};
@@ -12,7 +12,7 @@ use crate::transaction::{
 
 pub(super) const TIMEOUT_MS: i32 = 60_000;
 
-/// What nobody has had, wherever a request brings one.
+/// The unused producer id that requests supply.
 pub(super) const FRESH: ProducerId = ProducerId(77);
 
 pub(super) fn id() -> TransactionalId {
@@ -65,20 +65,20 @@ pub(super) fn end(
     })
 }
 
-/// A shard and what surrounds it.
+/// A shard and its simulated environment.
 pub(super) struct Bench {
     pub(super) shard: TransactionShard,
     pub(super) now: Now,
     pub(super) log: Vec<CoordinatorRecord>,
-    /// Markers that were ordered and not reported.
+    /// Marker commands that have not been reported yet.
     pub(super) orders: Vec<MarkerOrder>,
-    /// What the last answer waited for.
+    /// The barrier of the last response.
     pub(super) barrier: Barrier,
     epoch: i32,
 }
 
 impl Bench {
-    /// An empty log, under the second protocol.
+    /// Creates a fixture with an empty log and protocol V2.
     pub(super) fn new() -> Self {
         Self::with(TransactionConfig {
             level: FeatureLevel::EpochPerTransaction,
@@ -104,7 +104,7 @@ impl Bench {
         }
     }
 
-    /// A log that says this of the id.
+    /// Creates a fixture whose log has this state for the id.
     pub(super) fn holding(transaction: &Transaction) -> Self {
         let mut bench = Self::new();
         bench
@@ -114,7 +114,7 @@ impl Bench {
         bench
     }
 
-    /// The next coordinator loads what is in the log, and does what is due.
+    /// Replaces the coordinator with one loaded from the log, and fires its due timers.
     pub(super) fn fail_over(&mut self) {
         self.epoch += 1;
         let mut shard = TransactionShard::new(self.shard.config.clone());
@@ -129,7 +129,7 @@ impl Bench {
         self.pass(0);
     }
 
-    /// Lets time pass, and what is due be done.
+    /// Advances the clock and fires the timers that become due.
     pub(super) fn pass(&mut self, ms: u64) {
         self.now.instant_ms += ms;
         self.now.wall_ms += ms as i64;
@@ -160,7 +160,7 @@ impl Bench {
         answer.reply
     }
 
-    /// Asks what is answered with a producer.
+    /// Sends a request whose response is a producer.
     pub(super) fn producer(&mut self, request: TransactionRequest) -> Result<Producer, ErrorCode> {
         self.ask(request).map(|reply| match reply {
             TransactionReply::Producer(producer) => producer,
@@ -168,7 +168,7 @@ impl Bench {
         })
     }
 
-    /// Has markers that were ordered be written and reported.
+    /// Reports all requested markers as written.
     pub(super) fn settle(&mut self) {
         for order in std::mem::take(&mut self.orders) {
             self.report(&order, MarkersAre::Settled(order.partitions.clone()));

@@ -1,4 +1,4 @@
-//! The end of a producer's epochs, and who may ask again.
+//! Tests for epoch exhaustion and for retried requests.
 
 use protocol::ErrorCode;
 use protocol::batch::TransactionEnd::{Abort, Commit};
@@ -7,7 +7,7 @@ use protocol::batch::TransactionVersion::V2;
 use super::bench::{Bench, FRESH, add, end, initialize, partitions, producer};
 use crate::transaction::{Producer, Status, Transaction, TransactionRequest};
 
-/// Producer 1 in this epoch, with nothing begun.
+/// Creates a fixture with producer 1 in this epoch and no transaction.
 fn in_epoch(epoch: i16) -> Bench {
     Bench::holding(&Transaction::new(producer(1, epoch), 60_000, 1_000))
 }
@@ -25,7 +25,7 @@ fn a_commit_in_the_last_epoch_gives_a_fresh_producer() {
         bench.settle();
         assert_eq!(bench.describe().producer, Producer::first(FRESH), "life {life}");
         assert_eq!(bench.status(), Status::CompleteCommit);
-        // The answer was lost.
+        // The response was lost.
         assert_eq!(bench.producer(end(last, Commit, V2)), Ok(Producer::first(FRESH)));
         assert_eq!(bench.producer(initialize(Some(last))), Ok(Producer::first(FRESH)));
         let anew = Transaction {
@@ -71,7 +71,7 @@ fn what_is_aborted_in_the_last_epoch_goes_on_with_a_fresh_producer() {
         bench.ask(add(last, &[0])).expect("joins");
         bench.pass(70_001);
         bench.settle();
-        // Nobody is ever given this one.
+        // No client ever receives this epoch.
         assert_eq!(bench.describe().producer, producer(1, 32_767));
         let fenced = Err(ErrorCode::ProducerFenced);
         assert_eq!(bench.ask(add(producer(1, 32_767), &[0])), fenced);
@@ -95,7 +95,7 @@ fn who_asks_again_is_answered_the_same_by_the_next_coordinator() {
     assert_eq!(bench.producer(initialize(Some(mine))), Ok(producer(1, 6)));
     bench.fail_over();
     assert_eq!(bench.producer(initialize(Some(mine))), Ok(producer(1, 6)));
-    // Another instance has come: it is fenced, before and after a failover.
+    // Another instance has initialized, so the old one is fenced, both before and after a failover.
     assert_eq!(bench.producer(initialize(None)), Ok(producer(1, 7)));
     let fenced = Err(ErrorCode::ProducerFenced);
     assert_eq!(bench.producer(initialize(Some(producer(1, 6)))), fenced);
@@ -113,7 +113,7 @@ fn another_instance_raises_the_epoch_once_for_what_is_open_and_once_for_itself()
     assert_eq!(bench.orders.len(), 1);
     assert_eq!(bench.orders[0].producer, producer(1, 6));
     bench.settle();
-    // The earlier one is fenced from here on, not from the next answer on.
+    // The old instance is fenced immediately, not only after the next response.
     assert_eq!(
         bench.producer(end(producer(1, 5), Abort, V2)),
         Err(ErrorCode::ProducerFenced)

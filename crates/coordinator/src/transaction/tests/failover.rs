@@ -1,4 +1,4 @@
-//! What the next coordinator goes on with, and whose reports it believes.
+//! Tests for what a new coordinator resumes, and which marker reports it accepts.
 
 use protocol::CoordinatorEpoch;
 use protocol::batch::TransactionEnd::Commit;
@@ -25,7 +25,7 @@ fn every_marker_is_ordered_again_by_the_next_coordinator() {
     let again = bench.orders[0].clone();
     assert_eq!(again.partitions, partitions(&[0, 1]));
     assert_eq!(again.marker.coordinator_epoch, CoordinatorEpoch(1));
-    // The order of the earlier coordinator says nothing about the markers that are on their way now.
+    // A report for the previous coordinator's command says nothing about the markers now in flight.
     bench.report(&first, MarkersAre::Settled(partitions(&[0, 1])));
     assert_eq!(bench.status(), Status::PrepareCommit);
     bench.report(&again, MarkersAre::Settled(partitions(&[0, 1])));

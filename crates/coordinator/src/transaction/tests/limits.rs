@@ -1,4 +1,4 @@
-//! Bad input, and what is listed.
+//! Tests for invalid input and for listing transactions.
 
 use protocol::ErrorCode;
 use protocol::batch::TransactionEnd::Abort;
@@ -52,7 +52,7 @@ fn a_transaction_stays_as_small_as_its_record_may_be() {
     let more: Vec<i32> = (0..300).collect();
     assert_eq!(bench.ask(add(mine, &more)), Err(ErrorCode::TransactionAbortable));
     assert_eq!(bench.ask(add(mine, &many)), Ok(TransactionReply::Done));
-    // It can be ended, whatever its record then says besides.
+    // The transaction can still be ended, although its record then has more fields.
     bench.ask(end(mine, Abort, V2)).expect("ends");
     assert!(bench.log.iter().all(|record| record.framed_size() <= 1_000));
 }

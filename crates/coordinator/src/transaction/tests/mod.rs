@@ -1,4 +1,4 @@
-//! The coordinator on a bench.
+//! Tests for the transaction shard.
 
 mod bench;
 mod epochs;

@@ -1,4 +1,4 @@
-//! What is answered in which state: the protocol cell by cell.
+//! A table of the response to every request in every transaction state.
 
 use ErrorCode::{
     ConcurrentTransactions, InvalidProducerIdMapping, InvalidTxnState, None as NoError, ProducerFenced,
@@ -12,14 +12,14 @@ use super::bench::{Bench, FRESH, add, end, id, initialize, partitions, producer}
 use crate::runtime::Barrier;
 use crate::transaction::{Producer, Status, Transaction, TransactionReply, TransactionRequest};
 
-/// Who asks, where producer 1 is in epoch 5.
+/// The senders, given that the current producer is id 1 in epoch 5.
 const CURRENT: (i64, i16) = (1, 5);
 const BEFORE: (i64, i16) = (1, 4);
 const OLDER: (i64, i16) = (1, 3);
 const LATER: (i64, i16) = (1, 6);
 const FOREIGN: (i64, i16) = (9, 5);
 
-/// The answer: an error, or who the client goes on as.
+/// The response: an error, or the producer id and epoch that the client continues with.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Says {
     Code(ErrorCode),
@@ -33,9 +33,9 @@ enum Asks {
     Anew,
     /// InitProducerId with producer id and epoch.
     Again((i64, i16)),
-    /// A partition that the transaction has if it has any.
+    /// Adds the partition that the transaction already has, if it has any.
     Add((i64, i16)),
-    /// Another one.
+    /// Adds a different partition.
     AddMore((i64, i16)),
     Commit(TransactionVersion, (i64, i16)),
     Abort(TransactionVersion, (i64, i16)),
@@ -55,8 +55,8 @@ impl Asks {
     }
 }
 
-/// State, question, answer, state afterwards, records. Where an end has no partitions to tell, both of its records
-/// come at once.
+/// The columns are the state, request, response, next state and number of records. An end without partitions writes
+/// both of its records at once.
 const TABLE: &[(Status, Asks, Says, Status, usize)] = &[
     (Empty, Asks::Anew, As(LATER), Empty, 1),
     (Empty, Asks::Again(CURRENT), As(LATER), Empty, 1),
@@ -108,7 +108,7 @@ const TABLE: &[(Status, Asks, Says, Status, usize)] = &[
     ),
     (Ongoing, Asks::Commit(V2, CURRENT), As(LATER), PrepareCommit, 1),
     (Ongoing, Asks::Abort(V2, CURRENT), As(LATER), PrepareAbort, 1),
-    // What comes late does not end the transaction after.
+    // A late request does not end the next transaction.
     (
         Ongoing,
         Asks::Commit(V2, BEFORE),
@@ -292,7 +292,7 @@ const TABLE: &[(Status, Asks, Says, Status, usize)] = &[
     ),
 ];
 
-/// Producer 1 in epoch 5, which followed on epoch 4 of the same client.
+/// Producer 1 in epoch 5, whose previous epoch 4 belonged to the same client.
 fn known(status: Status) -> Transaction {
     let mut known = Transaction::new(producer(1, 5), 60_000, 1_000);
     known.status = status;
@@ -318,7 +318,7 @@ fn every_cell() {
         let mut bench = Bench::holding(&known(before));
         let cell = format!("{before:?}, {asks:?}");
         assert_eq!(says(&mut bench, asks), answer, "{cell}");
-        // What is final for a client must not rest on what a failover takes back.
+        // A final response must not depend on state that a failover could undo.
         let is_retried = answer == Code(ConcurrentTransactions) && records == 0;
         assert_eq!(bench.barrier == Barrier::Now, is_retried, "{cell}");
         assert_eq!(bench.log.len() - 1, records, "{cell}");

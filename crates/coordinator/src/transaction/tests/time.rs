@@ -1,4 +1,4 @@
-//! Transactions that take too long, and ids that nobody uses.
+//! Tests for transaction timeouts and the expiry of transactional ids.
 
 use protocol::ErrorCode;
 use protocol::batch::TransactionEnd::{Abort, Commit};
@@ -36,7 +36,7 @@ fn what_takes_too_long_is_aborted_by_the_finalized_protocol() {
             (bench.status(), bench.shard.census().oldest_open_ms),
             (Status::CompleteAbort, None)
         );
-        // It was not committed; who accepts that goes on.
+        // The transaction was aborted. A client that aborts it too can continue.
         assert_eq!(
             bench.producer(end(mine, Commit, V2)),
             Err(ErrorCode::ProducerFenced)

@@ -1,4 +1,4 @@
-//! What racks have when the market has settled, and what it took.
+//! Tests the result and the cost of the search for rack swaps.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use crate::group::assignor::{market::Market, racks::Rack};
 
-/// A lot before anything is exchanged.
+/// A unit before any swap.
 #[derive(Clone, Debug)]
 struct Lot {
     rack: Rack,
@@ -14,8 +14,7 @@ struct Lot {
     is_kept: bool,
 }
 
-/// Partitions that are near, then lots that were kept and are at home: what the market wants more of, in
-/// this order.
+/// The search's objective: first the number of local partitions, then the number of kept units in their home rack.
 fn value(lots: &[Lot], racks: &[Rack]) -> (u32, usize) {
     let pairs = || lots.iter().zip(racks);
     let near = pairs().flat_map(|(lot, rack)| lot.near.iter().filter(move |(at, _)| at == rack));
@@ -23,7 +22,7 @@ fn value(lots: &[Lot], racks: &[Rack]) -> (u32, usize) {
     (near.map(|(_, partitions)| partitions).sum(), home.count())
 }
 
-/// The best value that can be had with `racks` in any order, from `fixed` on.
+/// Returns the best value over all permutations of `racks` from index `fixed` on.
 fn best_value(lots: &[Lot], racks: &mut [Rack], fixed: usize) -> (u32, usize) {
     if fixed == racks.len() {
         return value(lots, racks);
@@ -37,7 +36,7 @@ fn best_value(lots: &[Lot], racks: &mut [Rack], fixed: usize) -> (u32, usize) {
     best
 }
 
-/// Where the lots end, and how many offers were looked at.
+/// Returns each unit's final rack, and the number of offers examined.
 fn settle(count: usize, lots: &[Lot]) -> (Vec<Rack>, u64) {
     let mut market = Market::new(count);
     for lot in lots {
@@ -47,7 +46,7 @@ fn settle(count: usize, lots: &[Lot]) -> (Vec<Rack>, u64) {
     (market.racks().collect(), looks)
 }
 
-/// A lot in one of so many racks, of up to three namesakes.
+/// An arbitrary unit of up to three co-partitioned partitions, in one of `racks` racks.
 fn any_lot(racks: usize) -> impl Strategy<Value = Lot> {
     let near = prop::collection::btree_map(0..racks, 1_u32..=3, 0..=racks);
     (0..racks, near, any::<bool>()).prop_map(|(rack, near, is_kept)| Lot {
@@ -74,7 +73,7 @@ proptest! {
     }
 }
 
-/// Numbers that look like random ones, and are the same each time.
+/// A deterministic pseudo-random sequence.
 fn numbers() -> impl Iterator<Item = usize> {
     let mut state = 1_u64;
     std::iter::repeat_with(move || {
@@ -85,7 +84,8 @@ fn numbers() -> impl Iterator<Item = usize> {
     })
 }
 
-/// Lots that all lie differently, as far as there are ways to: near in three of the racks, or in two of three.
+/// Generates units with placements as varied as possible. Each is local in three racks, or in two if there are only
+/// three.
 fn scattered(count: usize, racks: usize, namesakes: usize) -> Vec<Lot> {
     let mut numbers = numbers();
     let lots = (0..count).map(|number| {
@@ -114,7 +114,7 @@ fn many_racks_and_many_lots_that_all_lie_differently_are_little_work() {
             looks
         });
         let (few, many) = (looks[0], looks[1]);
-        // To ask every rack once for each lot would be as many looks for each lot as there are pairs of racks.
+        // Scanning every rack once per unit would examine one offer per unit for each pair of racks.
         assert!(few <= 500 * 8 * racks as u64, "{few} looks with {racks} racks");
         assert!(
             many <= 10 * few,

@@ -1,4 +1,4 @@
-//! What racks change in an assignment, and what they leave as it is.
+//! Tests how racks change an assignment, and what they leave unchanged.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +19,7 @@ use crate::group::{
 const RACKS: [&str; 4] = ["a", "b", "c", "d"];
 
 impl Group {
-    /// With the racks of the replicas: of each topic, for each partition.
+    /// Sets the replica racks of each partition of each topic.
     fn with_replicas(mut self, mut racks: impl FnMut(TopicId, PartitionIndex) -> Vec<&'static str>) -> Self {
         let topics = self.topics.topics().map(|topic| {
             let racks = topic.partitions().map(|partition| {
@@ -32,7 +32,7 @@ impl Group {
         self
     }
 
-    /// With the racks of the members.
+    /// Sets the members' racks.
     fn with_members(mut self, racks: &[Option<&'static str>]) -> Self {
         for (member, rack) in self.members.iter_mut().zip(racks) {
             member.rack = *rack;
@@ -40,7 +40,7 @@ impl Group {
         self
     }
 
-    /// The same group, had nobody told where it stands.
+    /// Returns the same group without member racks.
     fn without_racks(&self) -> Self {
         let mut group = self.clone();
         for member in &mut group.members {
@@ -56,7 +56,7 @@ impl Group {
         rack.is_some_and(|rack| topic.racks[index].contains(rack))
     }
 
-    /// How many partitions are near whom they are assigned to.
+    /// Counts the partitions that are local to their owners.
     fn near(&self, assignments: &Assignments) -> usize {
         let owned = self.members.iter().enumerate().flat_map(|(number, member)| {
             let topics = assignments[&member.id].iter();
@@ -67,8 +67,8 @@ impl Group {
             .count()
     }
 
-    /// How many of the partitions can be near at most, where everyone has as many of them as in `assignments`
-    /// and may have any: a matching of partitions and what members have room for, path by path.
+    /// Returns the maximum number of local partitions if each member keeps its count from `assignments` and may own any
+    /// partition. It computes a bipartite matching with augmenting paths.
     fn most_near(&self, assignments: &Assignments, of: &[(TopicId, PartitionIndex)]) -> usize {
         let counts = |assignment: &Assignment| {
             let has = |(topic, partition): &&(TopicId, PartitionIndex)| {
@@ -117,7 +117,7 @@ impl Group {
     }
 }
 
-/// A group whose members (some without, some where no broker is) and replicas are in racks.
+/// An arbitrary group with racks. Some members have no rack, or a rack without brokers.
 fn any_group_in_racks(same: bool) -> impl Strategy<Value = Group> {
     let rack = prop_oneof![
         4 => prop::sample::select(&RACKS[..]).prop_map(Some),
@@ -234,12 +234,12 @@ proptest! {
         before in any_group_in_racks(true),
         racks in prop::collection::vec(prop::option::of(prop::sample::select(&RACKS[..])), 6),
     ) {
-        // The members have moved house.
+        // The members have moved to other racks.
         let uniform = AssignorKind::Uniform;
         let now = before.clone().with(&before.assign(uniform)).with_members(&racks);
         let (aware, unaware) = (now.assign(uniform), now.without_racks().assign(uniform));
         prop_assert_eq!(now.lost(&unaware), 0);
-        // Every rack gives one partition away at most for each that comes near; so do those outside of them.
+        // For each partition that becomes local, each rack gives away at most one, as do the members outside all racks.
         let gained = now.near(&aware) - now.near(&unaware);
         prop_assert!(now.lost(&aware) <= gained * (RACKS.len() + 1));
     }
@@ -256,7 +256,8 @@ proptest! {
     }
 }
 
-/// Topic 0 with a partition in each of these racks, and members `m0`, `m1`, … in those.
+/// Creates topic 0 with one partition in each of the `replicas` racks, and members `m0`, `m1`, … in the `members`
+/// racks.
 fn group(replicas: &[&'static str], members: &[&'static str]) -> Group {
     let subscriptions = vec![&[0_usize][..]; members.len()];
     let racks: Vec<Option<&'static str>> = members.iter().copied().map(Some).collect();
@@ -325,7 +326,7 @@ fn a_newcomer_gets_what_is_near_it_and_far_from_its_owners() {
 
 #[test]
 fn what_comes_back_to_a_rack_goes_to_who_had_it() {
-    // m0 had 3, nobody had 2; both went to m2, which is not where they are near.
+    // m0 owned partition 3, and partition 2 was unowned. Both went to m2, where they are not local.
     let mut group = group(&["a", "b", "a", "a", "b", "a"], &["a", "a", "b"]);
     for (member, had) in group.members.iter_mut().zip([vec![0, 1, 3], vec![4, 5]]) {
         member.assigned = BTreeMap::from([(topic(0), partitions(had))]);
@@ -348,7 +349,7 @@ fn a_partition_that_is_near_nobody_stays_where_it_was() {
 
 #[test]
 fn members_of_different_subscriptions_exchange_what_both_may_have() {
-    // m2 has topic 1 alone, whatever is near it.
+    // Only m2 subscribes to topic 1, so it gets that topic regardless of locality.
     let group = Group::new(&[2, 2], &[&[0], &[0], &[1]])
         .with_replicas(|id, partition| match (id == topic(0), partition.get()) {
             (true, 0) => vec!["b"],

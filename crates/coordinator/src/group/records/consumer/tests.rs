@@ -1,4 +1,4 @@
-//! Golden bytes of groups of the KIP-848 protocol, written out by hand from Kafka's schemas.
+//! Golden bytes for the records of KIP-848 groups, derived directly from Kafka's schemas.
 
 use proptest::prelude::*;
 use protocol::{PartitionIndex, TopicId};
@@ -10,7 +10,7 @@ use crate::WireError;
 const TOPIC: u128 = 0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10;
 const TOPIC_BYTES: &[u8] = b"\x01\x02\x03\x04\x05\x06\x07\x08\x09\x0a\x0b\x0c\x0d\x0e\x0f\x10";
 
-/// Puts pieces of bytes together.
+/// Concatenates byte strings.
 macro_rules! bytes {
     ($($piece:expr),* $(,)?) => {{
         let mut all: Vec<u8> = Vec::new();
@@ -48,7 +48,7 @@ fn current() -> CurrentAssignment {
     }
 }
 
-/// A key, a value, and what they mean.
+/// A key, a value and the change that they encode.
 type Row = (&'static [u8], Vec<u8>, ConsumerChange);
 
 fn row(key: &'static [u8], value: Vec<u8>, change: ConsumerChange) -> Row {
@@ -260,7 +260,7 @@ fn a_record_that_is_cut_or_goes_on_is_refused() {
 
 #[test]
 fn what_later_versions_of_kafka_add_is_passed_over() {
-    // Kafka 4.3: epochs of partitions under each topic, and when the target was computed.
+    // Kafka 4.3 adds per-partition epochs to each topic, and the time at which the target was computed.
     let value = bytes![
         b"\0\0\x02",
         TOPIC_BYTES,
@@ -296,7 +296,7 @@ fn impossible_numbers_are_refused() {
         current(b"\0\0\xff\xff\xff\xff\0\0\0\0\0\x01\x01\0"),
         Err(RecordError::Epoch(-1))
     );
-    // A static member that will be back, in a state of a later version.
+    // A static member that left temporarily, in a state from a newer version.
     let away = current(b"\0\0\xff\xff\xff\xfe\0\0\0\x03\x09\x01\x01\0").expect("Kafka writes it");
     let Change::Consumer(_, ConsumerChange::Current(_, Some(away))) = away else {
         panic!("{away:?}");
@@ -307,7 +307,7 @@ fn impossible_numbers_are_refused() {
         Change::decode(b"\0\x07\0\x01g\0\x02m1", Some(&negative)),
         Err(RecordError::Partition(-1))
     );
-    // A count that the bytes cannot have.
+    // The count exceeds the remaining bytes.
     assert_eq!(
         Change::decode(b"\0\x07\0\x01g\0\x02m1", Some(b"\0\0\xff\xff\xff\xff\x0f")),
         Err(RecordError::Wire(WireError::Truncated))

@@ -46,13 +46,13 @@ fn a_group_is_described_with_its_members_and_what_they_have() {
         (topic.topic_id, topic.topic_name.as_str()),
         (topic_id("t").0, "t")
     );
-    // What it is to give up it has until it says that it did.
+    // A member owns the partitions that it must revoke until it acknowledges the revocation.
     assert_eq!(topic.partitions, [0, 1, 2, 3, 4, 5]);
     assert_eq!(a.target_assignment.topic_partitions[0].partitions.len(), 3);
     assert_eq!((b.member_id.as_str(), b.instance_id.as_deref()), ("b", Some("i")));
     assert_eq!(b.assignment.topic_partitions.len(), 0);
     assert_eq!(b.target_assignment.topic_partitions[0].partitions.len(), 3);
-    // Topics that are gone are not shown.
+    // Deleted topics are not shown.
     bench.set_topics(&[]);
     let group = describe(&mut bench, "g");
     assert!(
@@ -78,7 +78,7 @@ fn what_is_no_consumer_group_is_not_described_as_one() {
     );
     let empty = bench.ask(1, GroupRequest::DescribeConsumer(text("").into()));
     assert_eq!(error_of(&empty), ErrorCode::InvalidGroupId);
-    // Nor the other way around.
+    // DescribeGroups cannot describe a consumer group either.
     bench.beat(joins("a", &["t"]));
     let GroupReply::Describe(classic) = bench.ask(6, GroupRequest::Describe(text("g").into())) else {
         panic!("it is one");

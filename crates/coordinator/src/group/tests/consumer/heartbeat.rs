@@ -1,4 +1,4 @@
-//! Members come, share, are taken from and given to, are fenced and go.
+//! Tests for members that join, receive and revoke partitions, are fenced, and leave.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ fn the_first_member_gets_everything_at_once() {
     assert_eq!(reply.member_id.as_deref(), Some("a"));
     assert_eq!(reply.heartbeat_interval_ms, 5_000);
     assert_eq!(bench.state(), "Stable");
-    // Nothing new: nothing is written, and nothing is said.
+    // An unchanged heartbeat writes no records and returns no assignment.
     let written = bench.log.len();
     let reply = bench.beat(beats("a", 1));
     assert_eq!(told(&bench, &reply), (1, None));
@@ -36,7 +36,7 @@ fn a_partition_is_given_only_when_its_owner_has_given_it_up() {
     let (epoch, kept) = told(&bench, &reply);
     let kept = kept.expect("it is to give up");
     assert_eq!((epoch, kept["t"].len()), (1, 3));
-    // It did not say that it did: nobody gets anything.
+    // The revocation is not acknowledged, so no member receives the partitions.
     for body in [beats("a", 1), owns("a", 1, &t(&[0, 1, 2, 3, 4, 5]))] {
         let reply = bench.beat(body);
         assert_eq!(told(&bench, &reply), (1, None));
@@ -87,7 +87,7 @@ fn a_silent_member_is_removed_and_its_share_goes_to_others() {
     assert_eq!(error(&bench.beat(beats("a", epoch))), ErrorCode::UnknownMemberId);
     bench.pass(46_000);
     assert_eq!(bench.state(), "Empty");
-    // A group without members and offsets is forgotten.
+    // A group without members or offsets is deleted.
     bench.pass(11 * 60_000);
     assert_eq!(bench.state(), "Dead");
 }
@@ -123,7 +123,7 @@ fn a_member_that_leaves_is_gone_at_once() {
     let reply = bench.beat(beats("b", -1));
     assert_eq!(error(&reply), ErrorCode::None);
     assert_eq!(bench.state(), "Empty");
-    // Whoever joins an empty group goes on with its epochs.
+    // A member that joins an empty group continues its epochs.
     let reply = bench.beat(joins("c", &["t"]));
     assert_eq!(told(&bench, &reply), (5, Some(t(&[0, 1, 2, 3, 4, 5]))));
 }
@@ -136,7 +136,7 @@ fn an_epoch_that_is_not_the_members_is_fenced() {
         let reply = bench.beat(beats("a", wrong));
         assert_eq!(error(&reply), ErrorCode::FencedMemberEpoch, "{wrong}");
     }
-    // The answer with the new epoch may have been lost.
+    // The response with the new epoch may have been lost.
     let reply = bench.beat(owns("a", epoch - 1, &a));
     assert_eq!(told(&bench, &reply), (epoch, None));
     let all = t(&[0, 1, 2, 3, 4, 5]);
@@ -144,10 +144,10 @@ fn an_epoch_that_is_not_the_members_is_fenced() {
         error(&bench.beat(owns("a", epoch - 1, &all))),
         ErrorCode::FencedMemberEpoch
     );
-    // Whoever was fenced has abandoned everything, and joins again at once.
+    // A fenced member has abandoned its partitions and can rejoin immediately.
     let reply = bench.beat(joins("a", &["t"]));
     assert_eq!(told(&bench, &reply), (epoch, Some(a)));
-    // Who has lost the answer to its first heartbeat says the same again.
+    // A member that lost the response to its first heartbeat repeats the request.
     bench.beat(joins("c", &["t"]));
     let reply = bench.beat(joins("c", &["t"]));
     assert_eq!(told(&bench, &reply), (3, Some(Places::new())));
@@ -180,7 +180,7 @@ fn a_subscription_that_changes_is_followed() {
     assert_eq!((epoch, share.len(), share["u"].len()), (2, 1, 3));
     let reply = bench.beat(owns("a", 2, &share));
     assert_eq!(told(&bench, &reply), (3, None));
-    // To nothing at all, and back.
+    // Subscribe to nothing, and then subscribe again.
     let reply = bench.beat(beats("a", 3).with_subscribed_topic_names(Some(Vec::new())));
     assert_eq!(told(&bench, &reply), (3, Some(Places::new())));
     let reply = bench.beat(owns("a", 3, &Places::new()));
@@ -199,7 +199,7 @@ fn topics_that_come_grow_and_go_are_followed() {
     bench.set_topics(&[("t", 3), ("other", 1)]);
     let reply = bench.beat(beats("a", 2));
     assert_eq!(told(&bench, &reply), (3, Some(t(&[0, 1, 2]))));
-    // What does not concern the group changes nothing.
+    // Unrelated topics change nothing.
     bench.set_topics(&[("t", 3), ("other", 2)]);
     let reply = bench.beat(beats("a", 3));
     assert_eq!(told(&bench, &reply), (3, None));
@@ -208,7 +208,7 @@ fn topics_that_come_grow_and_go_are_followed() {
     assert_eq!(told(&bench, &reply), (3, Some(Places::new())));
     let reply = bench.beat(owns("a", 3, &Places::new()));
     assert_eq!(told(&bench, &reply), (4, None));
-    // A coordinator that takes over sees no change in topics that are as they were.
+    // After a failover, unchanged topics cause no new epoch.
     bench.set_topics(&[("t", 3)]);
     bench.beat(beats("a", 4));
     bench.fail_over();
@@ -283,11 +283,11 @@ fn what_no_record_could_hold_is_refused() {
     let reply = bench.beat(joins("a", &[&long]));
     assert_eq!(error(&reply), ErrorCode::UnknownServerError);
     assert!(bench.log.is_empty());
-    // The target would be too large: nobody else is to be kept from theirs by it.
+    // The member's target would be too large. Rejecting it keeps it from blocking the other members' assignments.
     let reply = bench.beat(joins("a", &["t"]));
     assert_eq!(error(&reply), ErrorCode::UnknownServerError);
     assert!(bench.log.is_empty());
-    // A share of what is too large may fit.
+    // A share of a topic may fit even if the whole topic does not.
     bench.set_topics(&[("t", 30)]);
     assert_eq!(error(&bench.beat(joins("a", &["t"]))), ErrorCode::None);
     bench.set_topics(&[("t", 60)]);
@@ -357,7 +357,7 @@ fn a_coordinator_that_takes_over_goes_on() {
     let reply = bench.beat(beats("b", 2));
     assert_eq!(assigned(&bench, &reply).expect("it is free")["t"].len(), 3);
     assert_eq!(bench.state(), "Stable");
-    // The time to give up begins anew with the coordinator, as sessions do.
+    // Like sessions, the revocation timer restarts after a failover.
     bench.beat(joins("c", &["t"]));
     bench.beat(beats("a", 2));
     bench.fail_over();
@@ -386,7 +386,7 @@ fn who_joins_a_large_group_with_many_others_shares_a_target_with_them() {
         "and one for all others, for whom m0 gives up"
     );
 
-    // A small group waits for nothing.
+    // A small group has no pause between assignments.
     bench.set_topics(&[("t", 10)]);
     let before = bench.targets;
     for member in 50..53 {

@@ -1,4 +1,4 @@
-//! Groups of the KIP-848 protocol as their clients and their log see them.
+//! Tests for KIP-848 groups, through their requests and their log.
 
 mod convergence;
 mod describe;
@@ -39,7 +39,7 @@ fn bench() -> Bench {
     bench
 }
 
-/// A heartbeat that says nothing new.
+/// A heartbeat without changes.
 fn beats(member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest::default()
         .with_group_id(text("g").into())
@@ -54,7 +54,7 @@ fn beats(member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
         .with_topic_partitions(None)
 }
 
-/// The first heartbeat of a member that wants these topics.
+/// The first heartbeat of a member that subscribes to these topics.
 pub(super) fn joins(member: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
     let topics = topics.iter().map(|topic| text(topic).into()).collect();
     beats(member, 0)
@@ -63,7 +63,7 @@ pub(super) fn joins(member: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequ
         .with_topic_partitions(Some(Vec::new()))
 }
 
-/// A heartbeat that says what the member owns.
+/// A heartbeat that reports the member's owned partitions.
 fn owns(member: &str, epoch: i32, owned: &Places) -> ConsumerGroupHeartbeatRequest {
     let owned = owned.iter().map(|(topic, partitions)| {
         TopicPartitions::default()
@@ -73,7 +73,7 @@ fn owns(member: &str, epoch: i32, owned: &Places) -> ConsumerGroupHeartbeatReque
     beats(member, epoch).with_topic_partitions(Some(owned.collect()))
 }
 
-/// What an answer assigns; `None` if it says nothing about that.
+/// Returns a response's assignment, or `None` if it has none.
 fn assigned(bench: &Bench, reply: &ConsumerGroupHeartbeatResponse) -> Option<Places> {
     let assignment = reply.assignment.as_ref()?;
     let places = assignment.topic_partitions.iter().map(|topic| {
@@ -87,7 +87,7 @@ fn error(reply: &ConsumerGroupHeartbeatResponse) -> ErrorCode {
     ErrorCode::from_code(reply.error_code).expect("a code that there is")
 }
 
-/// The epoch and the assignment of an answer without error.
+/// Returns the epoch and the assignment of a successful response.
 fn told(bench: &Bench, reply: &ConsumerGroupHeartbeatResponse) -> (i32, Option<Places>) {
     assert_eq!(error(reply), ErrorCode::None, "{reply:?}");
     (reply.member_epoch, assigned(bench, reply))

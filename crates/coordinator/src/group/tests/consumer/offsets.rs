@@ -1,4 +1,4 @@
-//! Who may commit, fetch and delete the offsets of a consumer group, and when they expire.
+//! Tests for committing, fetching, deleting and expiring a consumer group's offsets.
 
 use kafka_protocol::messages::{
     OffsetDeleteRequest,
@@ -39,7 +39,7 @@ fn members_commit_for_partitions_of_others_too() {
     );
     for member in ["a", "b"] {
         assert_eq!(commits(&mut bench, 9, member, epoch, "t"), ErrorCode::None);
-        // Nor need they subscribe to the topic.
+        // Members can commit offsets for topics that they do not subscribe to.
         assert_eq!(commits(&mut bench, 9, member, epoch, "u"), ErrorCode::None);
     }
 }
@@ -64,7 +64,7 @@ fn members_commit_and_fetch_in_their_epoch() {
         );
         assert_eq!(fetches(&mut bench, Some(nobody), 2), ErrorCode::UnknownMemberId);
     }
-    // An older version cannot say that an epoch is stale.
+    // Older versions cannot return STALE_MEMBER_EPOCH.
     assert_eq!(commits(&mut bench, 8, "a", 2, "t"), ErrorCode::UnsupportedVersion);
     assert_eq!(fetches(&mut bench, Some("a"), 2), ErrorCode::None);
     assert_eq!(fetches(&mut bench, None, -1), ErrorCode::None);

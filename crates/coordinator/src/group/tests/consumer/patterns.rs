@@ -13,7 +13,7 @@ fn wants(body: ConsumerGroupHeartbeatRequest, pattern: &str) -> ConsumerGroupHea
     body.with_subscribed_topic_regex(Some(text(pattern)))
 }
 
-/// Joins with nothing but an expression.
+/// Joins with only a regular expression.
 fn joins_with(member: &str, pattern: &str) -> ConsumerGroupHeartbeatRequest {
     wants(joins(member, &[]).with_subscribed_topic_names(None), pattern)
 }
@@ -49,10 +49,10 @@ fn an_expression_stands_for_the_topics_that_it_matches() {
     let reply = bench.beat(beats("a", 1).with_subscribed_topic_names(Some(vec![text("u").into()])));
     let (epoch, share) = told(&bench, &reply);
     assert_eq!((epoch, names(share).len()), (2, 3));
-    // What is said again is nothing new.
+    // Repeating the expression changes nothing.
     let reply = bench.beat(wants(beats("a", 2), "t+"));
     assert_eq!(told(&bench, &reply), (2, None));
-    // An empty one takes it back.
+    // An empty expression removes the subscription.
     let reply = bench.beat(wants(beats("a", 2), ""));
     let (epoch, share) = told(&bench, &reply);
     assert_eq!((epoch, names(share)), (2, vec!["u".to_owned()]));
@@ -83,13 +83,13 @@ fn new_topics_are_found_but_not_all_the_time() {
     let reply = bench.beat(beats("a", 1));
     let (epoch, share) = told(&bench, &reply);
     assert_eq!((epoch, names(share).len()), (2, 3));
-    // A coordinator that takes over looks at once.
+    // A new coordinator resolves the expressions immediately.
     bench.set_topics(&[("t", 2), ("tt", 1), ("u", 1), ("ttt", 1), ("tttt", 1)]);
     bench.fail_over();
     let reply = bench.beat(beats("a", 2));
     let (epoch, share) = told(&bench, &reply);
     assert_eq!((epoch, names(share).len()), (3, 4));
-    // A topic that is gone is gone at once, whatever expression it matched.
+    // A deleted topic is removed immediately, even if an expression matched it.
     bench.set_topics(&[("t", 2)]);
     let reply = bench.beat(beats("a", 3));
     let (epoch, share) = told(&bench, &reply);
@@ -132,7 +132,7 @@ fn an_expression_that_matches_more_than_can_be_written_down_is_refused() {
 fn only_a_members_expression_is_looked_at() {
     let mut bench = bench();
     bench.beat(joins_with("a", "t"));
-    // None of these is an expression, and nobody asks.
+    // These expressions are invalid, but the requests are rejected before they are compiled.
     let reply = bench.beat(wants(beats("a", 7), "[u"));
     assert_eq!(error(&reply), ErrorCode::FencedMemberEpoch);
     let reply = bench.beat(wants(beats("b", 1), "[u"));

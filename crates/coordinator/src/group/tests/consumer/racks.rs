@@ -1,4 +1,4 @@
-//! Groups whose members and brokers say in which racks they are.
+//! Tests for groups whose members and brokers have racks.
 
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use protocol::ErrorCode;
@@ -17,7 +17,7 @@ fn bench(racks: &[&[&str]]) -> Bench {
     bench
 }
 
-/// A member that does what it is told.
+/// A member that applies every assignment that it receives.
 struct Member {
     id: &'static str,
     epoch: i32,
@@ -42,7 +42,7 @@ impl Member {
     }
 }
 
-/// Lets everyone heartbeat until there is nothing left to do.
+/// Sends heartbeats from all members until the group has converged.
 fn settle(bench: &mut Bench, members: &mut [Member]) {
     for _ in 0..=2 * members.len() {
         for member in members.iter_mut() {
@@ -65,10 +65,10 @@ fn members_get_what_is_near_them() {
     members.push(Member::joins(&mut bench, "n", Some("b")));
     settle(&mut bench, &mut members);
     assert_eq!(shares(&members), [t(&[1, 3]), t(&[0, 2])]);
-    // A target for each who came.
+    // One target assignment per join.
     assert_eq!(bench.targets, 2);
 
-    // A coordinator that takes over finds nothing to do.
+    // A failover causes no new assignment.
     bench.fail_over();
     settle(&mut bench, &mut members);
     assert_eq!((members[0].epoch, bench.targets), (2, 2));
@@ -95,7 +95,7 @@ fn brokers_in_other_racks_begin_an_epoch_where_members_have_racks() {
         assert_eq!(members[0].epoch, epoch + epochs);
         assert_eq!(shares(&members), then);
 
-        // The same for a coordinator that did not see them change.
+        // The result is the same for a coordinator that did not see the racks change.
         set_racks(&mut bench, &before);
         bench.fail_over();
         settle(&mut bench, &mut members);

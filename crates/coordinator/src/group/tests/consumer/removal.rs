@@ -1,4 +1,4 @@
-//! Operators remove members with LeaveGroup, whichever protocol they speak.
+//! Tests for admin clients that remove members of either protocol with LeaveGroup.
 
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse, leave_group_request::MemberIdentity};
 use protocol::ErrorCode;
@@ -25,7 +25,7 @@ fn remove(bench: &mut Bench, members: &[(&str, Option<&str>)]) -> LeaveGroupResp
     }
 }
 
-/// The errors of an answer, member by member.
+/// Returns a response's error code for each member.
 fn errors(reply: &LeaveGroupResponse) -> Vec<ErrorCode> {
     assert_eq!(reply.error_code, 0);
     let members = reply.members.iter();
@@ -47,7 +47,7 @@ fn a_member_of_the_kip_848_protocol_is_removed_by_its_id() {
             ErrorCode::UnknownMemberId
         ]
     );
-    // What it had is the other's at once, and it is no member any more.
+    // The other member gets its partitions immediately, and it is no longer a member.
     let reply = bench.beat(beats("b", 2));
     assert_eq!(told(&bench, &reply), (3, Some(t(&[0, 1, 2, 3, 4, 5]))));
     assert_eq!(error(&bench.beat(beats("a", 1))), ErrorCode::UnknownMemberId);
@@ -64,7 +64,7 @@ fn a_static_member_that_died_is_removed_by_its_instance_id() {
     let instance = |id| Some(text(id));
     bench.beat(joins("a", &["t"]).with_instance_id(instance("i")));
     bench.beat(joins("b", &["t"]).with_instance_id(instance("j")));
-    // Another process is not meant.
+    // A mismatched member id or an unknown instance id removes nobody.
     assert_eq!(
         errors(&remove(&mut bench, &[("b", Some("i")), ("", Some("nobody"))])),
         [ErrorCode::FencedInstanceId, ErrorCode::UnknownMemberId]
@@ -74,13 +74,13 @@ fn a_static_member_that_died_is_removed_by_its_instance_id() {
     assert_eq!(reply.members[0].group_instance_id.as_deref(), Some("i"));
     let reply = bench.beat(beats("b", 2).with_instance_id(instance("j")));
     assert_eq!(told(&bench, &reply), (3, Some(t(&[0, 1, 2, 3, 4, 5]))));
-    // Its instance id is free: nobody is UNRELEASED.
+    // Its instance id is free, so there is no UNRELEASED_INSTANCE_ID error.
     let reply = bench.beat(joins("c", &["t"]).with_instance_id(instance("i")));
     assert_eq!(told(&bench, &reply), (4, Some(Places::new())));
-    // One that is away is removed as well.
+    // A member that left temporarily can be removed too.
     bench.beat(beats("c", -2).with_instance_id(instance("i")));
     assert_eq!(errors(&remove(&mut bench, &[("", Some("i"))])), [ErrorCode::None]);
-    // No timer is left of it.
+    // None of its timers remain.
     let mut reply = bench.beat(beats("b", 3).with_instance_id(instance("j")));
     if let Some(share) = super::assigned(&bench, &reply) {
         reply = bench.beat(owns("b", reply.member_epoch, &share).with_instance_id(instance("j")));
@@ -106,7 +106,7 @@ fn a_group_whose_last_member_of_the_kip_848_protocol_is_removed_is_classic() {
     assert_eq!(bench.shard.lag_view().groups[0].kind, GroupKind::Classic);
     let beat = GroupRequest::Heartbeat(heartbeat(&id, 2));
     assert_eq!(error_of(&bench.ask(4, beat)), ErrorCode::RebalanceInProgress);
-    // Both at once leave nobody.
+    // Removing both members at once empties the group.
     let mut bench = self::bench();
     bench.beat(joins("a", &["t"]));
     bench.beat(joins("b", &["t"]));

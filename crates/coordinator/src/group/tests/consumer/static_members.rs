@@ -1,4 +1,4 @@
-//! Members with a `group.instance.id` keep their place while their process is away.
+//! Tests that members with a `group.instance.id` keep their assignment while their process is down.
 
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use protocol::ErrorCode;
@@ -6,7 +6,7 @@ use protocol::ErrorCode;
 use super::{Places, beats, bench, error, joins, owns, t, told};
 use crate::group::tests::bench::{Bench, text};
 
-/// The same from instance `i`.
+/// Adds instance id `i` to a request.
 fn as_i(body: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatRequest {
     body.with_instance_id(Some(text("i")))
 }
@@ -30,7 +30,7 @@ fn an_instance_that_comes_back_goes_on_with_what_it_had() {
     let reply = bench.beat(as_i(beats("a", -2)));
     assert_eq!((error(&reply), reply.member_epoch), (ErrorCode::None, -2));
     assert_eq!(bench.state(), "Reconciling");
-    // Its place is kept, through a failover too.
+    // Its assignment is kept, even across a failover.
     bench.fail_over();
     let reply = bench.beat(beats("b", 2));
     assert_eq!(told(&bench, &reply), (2, None));
@@ -157,7 +157,7 @@ fn one_that_goes_away_while_it_gives_up_has_given_up() {
     bench.beat(as_i(beats("a", -2)));
     let reply = bench.beat(beats("b", 2));
     assert_eq!(told(&bench, &reply).1.expect("it is free")["t"].len(), 3);
-    // Away means away: its time to give up does not run.
+    // The revocation timer does not run for a member that left temporarily.
     for _ in 0..2 {
         bench.pass(40_000);
         bench.beat(beats("b", 2));

@@ -1,4 +1,4 @@
-//! A shard and the log of its partition, with what is written in transactions and the markers that end them.
+//! A test fixture with a shard and its log, including transactional records and markers.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -17,7 +17,7 @@ use crate::{
     runtime::TransactionWriter,
 };
 
-/// What one offset of the log has.
+/// The entry at one log offset.
 #[derive(Clone, Debug)]
 pub(super) enum Entry {
     Record {
@@ -30,18 +30,18 @@ pub(super) enum Entry {
     },
 }
 
-/// How a load reads the log.
+/// Whether a load applies transaction markers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Markers {
     Read,
-    /// As if they said nothing.
+    /// Markers are ignored.
     Skipped,
 }
 
-/// Entries with their offsets; some may be gone.
+/// Entries by offset. Compaction may leave gaps.
 type Log = BTreeMap<i64, Entry>;
 
-/// A TxnOffsetCommit for partition 0 of a topic, by a producer that says nothing of who consumes.
+/// A TxnOffsetCommit request for partition 0 of a topic, without group member information.
 pub(super) fn commit_in_transaction(group: &str, topic: &str, offset: i64) -> TxnOffsetCommitRequest {
     let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
     let topic = TxnOffsetCommitRequestTopic::default()
@@ -151,7 +151,7 @@ impl Desk {
         self.answers.remove(&token).expect("answered at once")
     }
 
-    /// Commits in a producer's transaction, which its coordinator and the log allow.
+    /// Commits in a producer's transaction, assuming that the transaction coordinator and the log allow it.
     pub(super) fn commit_as(&mut self, producer: ProducerId, body: TxnOffsetCommitRequest) -> ErrorCode {
         let writer = TransactionWriter {
             producer_id: producer,
@@ -172,7 +172,7 @@ impl Desk {
         self.absorb(outcome);
     }
 
-    /// Lets time pass, with whatever comes due on the way.
+    /// Advances the clock and fires the timers that become due.
     pub(super) fn pass(&mut self, ms: u64) {
         let end_ms = self.now.instant_ms + ms;
         while let Some(due) = self.shard.next_deadline().filter(|due| *due <= end_ms) {
@@ -190,7 +190,7 @@ impl Desk {
         self.now.instant_ms = instant_ms;
     }
 
-    /// A shard that knows nothing but a log.
+    /// Builds a shard by replaying a log.
     pub(super) fn load(&self, log: &Log, markers: Markers) -> GroupShard {
         let mut shard = GroupShard::new(self.config.clone());
         for (&offset, entry) in log {
@@ -214,7 +214,7 @@ impl Desk {
         shard
     }
 
-    /// Ends this coordinator; another one begins with what is in the log.
+    /// Replaces the coordinator with one loaded from the log.
     pub(super) fn fail_over(&mut self, markers: Markers) {
         let next = self.load(&self.log, markers);
         let old = std::mem::replace(&mut self.shard, next);
@@ -222,8 +222,8 @@ impl Desk {
         self.shard.loaded(self.now);
     }
 
-    /// The log as a cleaner leaves it that has got to `clean`, or to the first undecided record if that comes before: of
-    /// each key the last record that counts, and the markers of what is left.
+    /// Compacts the log up to `clean` or the first open transaction, whichever comes first. It keeps each key's last
+    /// effective record, and the markers of the remaining records.
     pub(super) fn compacted(&self, clean: i64) -> Log {
         let clean = clean.min(self.first_undecided());
         let mut last = HashMap::new();
@@ -267,7 +267,7 @@ impl Desk {
             .unwrap_or(i64::MAX)
     }
 
-    /// How what is at an offset was decided, by the log alone; `None`: not yet.
+    /// Returns the result of the record's transaction according to the log, or `None` while it is open.
     pub(super) fn counts(&self, offset: i64) -> Option<TransactionEnd> {
         let Some(Entry::Record {
             transaction_of: Some(producer),

@@ -1,4 +1,4 @@
-//! Random lives of the offsets of three groups, of which none has members, in transactions and without.
+//! A randomized test of transactional and plain offset commits for three groups without members.
 
 use kafka_protocol::messages::{
     OffsetDeleteRequest,
@@ -34,7 +34,7 @@ pub(super) fn live(seed: u64, without: Option<Without>) -> Result<(), Broken> {
         step(&mut desk, &mut random, without)?;
         check(&mut desk)?;
     }
-    // Every transaction ends, and nothing is undecided any more.
+    // End every transaction, so that no offsets are pending.
     for producer in 0..PRODUCERS {
         end(&mut desk, producer, TransactionEnd::Abort, without);
     }
@@ -91,7 +91,7 @@ fn end(desk: &mut Desk, producer: usize, end: TransactionEnd, without: Option<Wi
     }
 }
 
-/// Whatever expires on the way, nothing does where the next offset is undecided.
+/// Advances the clock, and checks that no offset expires in a partition with a pending offset.
 fn pass(desk: &mut Desk, ms: u64) -> Result<(), Broken> {
     let before = desk.end();
     desk.pass(ms);
@@ -126,7 +126,7 @@ fn fail_over(desk: &mut Desk, random: &mut Random, without: Option<Without>) -> 
     Ok(())
 }
 
-/// What the log says about partition 0 of a topic.
+/// The expected state of partition 0 of a topic, derived from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Said {
     offset: i64,
@@ -143,7 +143,7 @@ fn offset_key(entry: &Entry) -> Option<OffsetKey> {
     }
 }
 
-/// Of all records behind the last tombstone and before `end`, the last one that counts.
+/// Finds the last effective record after the last tombstone and before `end`.
 fn said(desk: &Desk, group: &crate::group::GroupId, topic: &str, end: i64) -> Said {
     let mut said = Said {
         offset: -1,
@@ -166,7 +166,7 @@ fn said(desk: &Desk, group: &crate::group::GroupId, topic: &str, end: i64) -> Sa
     said
 }
 
-/// What clients are told is what the log says.
+/// Checks that OffsetFetch responses match the log.
 fn check(desk: &mut Desk) -> Result<(), Broken> {
     for group in GROUPS {
         for topic in TOPICS {

@@ -1,41 +1,41 @@
-//! Offsets that producers commit in their transactions.
+//! Tests for transactional offset commits.
 //!
-//! [`lives`]: random lives of offsets, held against what the log says by itself. [`pipeline`]: consumers that produce what
-//! they consume, whichever of them is killed. What must hold is named by [`Broken`]; that it would be noticed is shown by
-//! taking a rule out ([`Without`]). A run is its seed: where one fails, add the seed with what it found.
+//! [`lives`] runs random commits and compares the offsets with the log. [`pipeline`] runs consume-transform-produce
+//! workers and kills them at random. [`Broken`] lists the invariants, and [`Without`] disables a rule to show that the
+//! tests detect its absence. A seed determines each run. If a run fails, add its seed with a note on what it found.
 
 mod desk;
 mod lives;
 mod pipeline;
 mod rules;
 
-/// What does not hold.
+/// A violated invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Broken {
-    /// A replay of the log, compacted or not, knows something else than the coordinator that wrote it.
+    /// Replaying the log, compacted or not, gives a different state than the writer has.
     ReplayDiffers,
-    /// An offset is told that is not the one of the last record that counts.
+    /// A fetched offset is not the one in the last effective record.
     WrongOffset,
-    /// A partition is told to be undecided though its transactions have ended, or the other way round.
+    /// A partition is reported as unstable after its transactions ended, or as stable before.
     WronglyUndecided,
-    /// An offset expired while another one was on its way.
+    /// An offset expired while another one was pending.
     ExpiredTooEarly,
-    /// What was consumed once was produced twice.
+    /// A record was consumed once but produced twice.
     Twice,
-    /// Something was consumed, and never produced.
+    /// A record was consumed but never produced.
     Lost,
 }
 
-/// A rule that is taken out.
+/// A rule to disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Without {
     /// A load reads markers.
     MarkersInLoad,
-    /// A marker reaches the offsets of groups that nobody is in at the moment.
+    /// A marker also applies to the offsets of groups without members.
     MarkersForEmptyGroups,
     /// Consumers ask for stable offsets.
     StableOffsets,
-    /// Producers say for which member, in which generation, they commit (KIP-447).
+    /// Producers send the member id and generation with their commits (KIP-447).
     Members,
 }
 
@@ -53,7 +53,7 @@ fn what_is_consumed_once_is_produced_once() {
     }
 }
 
-/// The seeds that notice are printed with `--nocapture`: they are others whenever the models change.
+/// `--nocapture` prints the seeds that detect each missing rule. They change whenever the models change.
 #[test]
 fn each_rule_is_missed() {
     type Life = fn(u64, Option<Without>) -> Result<(), Broken>;

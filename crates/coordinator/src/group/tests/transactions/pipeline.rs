@@ -1,5 +1,5 @@
-//! Consumers of one partition that produce each record which they consume: read, process, write, with the offsets in the
-//! same transaction. They are killed, and they fall asleep and wake up when others have taken their place.
+//! Consume-transform-produce workers for one partition, which commit offsets in the same transaction as their output.
+//! Workers are killed, or are paused and resume after others have replaced them.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::{
 };
 
 const WORKERS: usize = 3;
-/// What the one that has the partition is assigned.
+/// The assignment of the member that owns the partition.
 const PARTITION: &str = "0";
 
 /// What a worker does next.
@@ -28,15 +28,15 @@ enum Phase {
     Join,
     Joining(ReplyToken),
     Syncing(ReplyToken),
-    /// It has its share, and does not know where to go on.
+    /// It has its assignment but has not fetched its position.
     Assigned,
     /// It consumes the record at this position.
     Consume(i64),
     /// It has produced it, in a transaction.
     Commit(i64),
-    /// It has committed the offset after it, too.
+    /// It has also committed the next offset.
     End(i64),
-    /// Its transaction is committed, and the group's partition has not heard of that.
+    /// Its transaction is committed, but the marker has not reached the group's partition.
     Ending(i64),
 }
 
@@ -54,7 +54,7 @@ struct Pipeline {
     without: Option<Without>,
     workers: Vec<Worker>,
     producers: i64,
-    /// Markers on their way to the group's partition.
+    /// Markers in flight to the group's partition.
     markers: Vec<(ProducerId, TransactionEnd)>,
     /// How often each record was produced in a transaction that is committed.
     produced: BTreeMap<i64, usize>,
@@ -123,7 +123,7 @@ impl Pipeline {
         }
     }
 
-    /// Another process takes its place; what it had begun is aborted.
+    /// Replaces a worker with a new process and aborts its open transaction.
     fn kill(&mut self, at: usize) {
         self.abort(at);
         self.workers[at] = self.fresh();
@@ -136,7 +136,7 @@ impl Pipeline {
         }
     }
 
-    /// The group goes on without it: it aborts, and joins again.
+    /// Handles a worker that the group has dropped: it aborts and rejoins.
     fn start_over(&mut self, at: usize, why: ErrorCode) {
         self.abort(at);
         let mut again = self.fresh();
@@ -185,7 +185,7 @@ impl Pipeline {
                 },
             },
             Phase::Assigned => self.position().map_or(worker.phase, Phase::Consume),
-            // It does not always hear in time that its place is taken.
+            // It does not always learn in time that it has been replaced.
             Phase::Consume(position) => match self.beat(&worker) {
                 ErrorCode::None => Phase::Commit(position),
                 _ if self.random.once_in(2) => Phase::Commit(position),
@@ -210,7 +210,7 @@ impl Pipeline {
         error_of(&self.desk.ask(4, GroupRequest::Heartbeat(body)))
     }
 
-    /// Where to go on; `None`: that is undecided, and to be asked again.
+    /// Fetches the position to resume from. `None` means that it is unstable and must be fetched again.
     fn position(&mut self) -> Option<i64> {
         let stable = self.without != Some(Without::StableOffsets);
         let GroupReply::FetchOffsets(reply) = self.desk.ask(8, fetch_of("g", Some("t"), stable)) else {

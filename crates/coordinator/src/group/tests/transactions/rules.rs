@@ -1,4 +1,4 @@
-//! Who may commit in a transaction, and what is told and kept until it ends.
+//! Tests for validating transactional commits, and for fetching and retaining pending offsets.
 
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 use protocol::{ErrorCode, ProducerId, batch::TransactionEnd};
@@ -39,7 +39,7 @@ fn body(member: &str, generation: i32, instance_id: Option<&str>) -> TxnOffsetCo
         .with_group_instance_id(instance_id.map(text))
 }
 
-/// KIP-447. Who says nothing may always commit.
+/// KIP-447. A request without member information may always commit.
 #[test]
 fn a_classic_group_knows_its_members() {
     let mut desk = desk();
@@ -58,7 +58,7 @@ fn a_classic_group_knows_its_members() {
         (body("m", 1, Some("i")), ErrorCode::FencedInstanceId),
         (body(id, 1, Some("j")), ErrorCode::UnknownMemberId),
     ];
-    // While its generation is being completed, and when it is.
+    // Once in CompletingRebalance and once in Stable.
     for _ in 0..2 {
         for (body, code) in &cases {
             assert_eq!(commits(&mut desk, body.clone()), *code, "{body:?}");
@@ -134,7 +134,7 @@ fn each_partition_is_judged_by_itself_and_nothing_counts_before_the_end() {
     assert_eq!(code_and_offset(&mut desk, true), (unstable, -1));
     assert_eq!(code_and_offset(&mut desk, false), (0, 3));
     desk.mark(PRODUCER, TransactionEnd::Commit);
-    // The later record is the one without a transaction.
+    // The non-transactional record is the later one.
     assert_eq!(code_and_offset(&mut desk, true), (0, 3));
 }
 

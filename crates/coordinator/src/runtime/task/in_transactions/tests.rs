@@ -1,4 +1,4 @@
-//! Offsets committed in transactions, through a real partition's log and its rules.
+//! Tests for transactional offset commits against a real partition log and its validation.
 
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -56,7 +56,7 @@ impl Bench {
         Self::with(&[]).await
     }
 
-    /// One with settings of the topic.
+    /// Creates a fixture with topic settings.
     async fn with(settings: &[(&str, &str)]) -> Self {
         let (broker, partition) = sole_leader_with(settings, 0).await;
         let (task, queue) = with_jobs(&partition, Vec::new());
@@ -98,7 +98,7 @@ impl Bench {
         self.shards.ask(&self.image, "g", call).await
     }
 
-    /// The group's offset in its only partition, or the error in its place.
+    /// Fetches the group's offset for its only partition.
     async fn fetch(&self, require_stable: bool) -> Result<i64, ErrorCode> {
         let topic = OffsetFetchRequestTopics::default()
             .with_name(text("orders").into())
@@ -171,7 +171,7 @@ impl Bench {
         Ok(())
     }
 
-    /// What has to be done before a commit of the producer.
+    /// Obtains the permit that the producer needs before a commit.
     fn permit(&self, epoch: i16, version: TransactionVersion) -> Permit {
         self.permit_for(PRODUCER, epoch, version)
     }
@@ -243,7 +243,7 @@ impl Bench {
 async fn offsets_count_from_the_marker_on() {
     let bench = Bench::new().await;
     assert!(bench.commit(3).await.is_ok());
-    // Two commits of the same length: the second is no repetition.
+    // Two commits of the same size. The second must not be treated as a duplicate.
     for offset in [7, 9] {
         let permit = bench.permit(0, V2);
         assert_eq!(permit == Permit::Inside, offset == 9);
@@ -252,7 +252,7 @@ async fn offsets_count_from_the_marker_on() {
     assert_eq!(bench.fetch(false).await, Ok(3));
     assert_eq!(bench.fetch(true).await, Err(ErrorCode::UnstableOffsetCommit));
     bench.assert_a_load_finds_the_same().await;
-    // The marker that gets no answer is sent again.
+    // A marker is sent again if its response is lost.
     for _ in 0..2 {
         assert_eq!(bench.end_transaction(Commit, 1, 5, V2).await, Ok(()));
         assert_eq!(bench.fetch(true).await, Ok(9));
@@ -279,7 +279,7 @@ async fn offsets_count_from_the_marker_on() {
 async fn what_the_log_refuses_changes_nothing_and_nobody_else() {
     let bench = Bench::new().await;
     let late = bench.permit(0, V1);
-    // The transaction ends while its coordinator is asked.
+    // The transaction ends while it is being verified.
     let permit = bench.permit(0, V1);
     assert_eq!(bench.commit_in_transaction(0, permit, 5).await, Ok(()));
     assert_eq!(bench.end_transaction(Abort, 0, 0, V1).await, Ok(()));
@@ -297,7 +297,7 @@ async fn what_the_log_refuses_changes_nothing_and_nobody_else() {
     bench.end().await;
 }
 
-/// Plain and transactional commits that are taken from the queue at once are written in the order in which they came.
+/// Plain and transactional commits that are dequeued together are written in arrival order.
 #[tokio::test]
 async fn the_later_record_counts_whichever_way_it_was_committed() {
     let bench = Bench::new().await;

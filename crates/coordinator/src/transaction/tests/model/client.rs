@@ -1,4 +1,4 @@
-//! A client as it sees itself: it asks one thing at a time, and again until it is answered.
+//! A simulated producer. It sends one request at a time, and retries until it gets a response.
 
 use protocol::ProducerId;
 use protocol::batch::{TransactionEnd, TransactionVersion};
@@ -12,7 +12,7 @@ use crate::transaction::{
 /// How many partitions there are.
 pub(super) const PARTITIONS: usize = 3;
 
-/// What a client wants to know.
+/// A client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Asks {
     Initialize(Option<Producer>),
@@ -24,20 +24,20 @@ pub(super) enum Asks {
 pub(super) struct Client {
     pub(super) id: TransactionalId,
     pub(super) version: TransactionVersion,
-    /// Another client has the same name.
+    /// Whether another client has the same transactional id.
     pub(super) contends: bool,
     pub(super) me: Option<Producer>,
     /// The number of its transaction.
     pub(super) open: Option<usize>,
     pub(super) asks: Option<Asks>,
-    /// Counts its requests: answers to earlier ones are not heard.
+    /// The number of requests sent. Responses to earlier requests are ignored.
     pub(super) sent: u64,
-    /// Its transaction took too long, or somebody took its name: it may be told to give up.
+    /// Whether fencing it is legitimate, because its transaction timed out or another client took its transactional id.
     pub(super) excused: bool,
 }
 
 impl Client {
-    /// Four clients: one of each protocol has its name for itself, two of both share one.
+    /// Creates four clients. One per protocol has its own transactional id, and the other two share one.
     pub(super) fn all() -> Vec<Self> {
         let client = |(name, version, contends): (&str, TransactionVersion, bool)| Self {
             id: name.into(),
@@ -58,7 +58,7 @@ impl Client {
         clients.into_iter().map(client).collect()
     }
 
-    /// What it wants next, or still; `next_transaction` is the number of one that it may begin.
+    /// Returns its next or retried request. `next_transaction` is the number for a transaction that it may start.
     pub(super) fn next(&mut self, random: &mut Random, next_transaction: usize) -> Asks {
         if let Some(asks) = self.asks {
             return asks;
@@ -80,7 +80,7 @@ impl Client {
         asks
     }
 
-    /// The process begins anew, and knows nothing of what was.
+    /// Restarts the process, which loses its state.
     pub(super) fn restart(&mut self) {
         self.me = None;
         self.open = None;

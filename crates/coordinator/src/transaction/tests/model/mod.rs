@@ -1,8 +1,9 @@
-//! Random lives of clients, coordinators and partitions: answers are lost, requests and markers come late or twice,
-//! coordinators die and take with them what was not committed. What must hold is named by [`Broken`]; that the model
-//! would notice is shown by taking a rule out ([`Without`]).
+//! A randomized model of clients, coordinators and partitions. Responses are lost, requests and markers arrive late or
+//! twice, and failovers lose uncommitted records. [`Broken`] lists the invariants, and [`Without`] disables a rule to
+//! show that the model detects its absence.
 //!
-//! A run is its seed: where one fails, add the seed to [`every_life_keeps_what_was_promised`] with what it found.
+//! A seed determines each run. If a run fails, add its seed to [`every_life_keeps_what_was_promised`] with a note on
+//! what it found.
 
 mod client;
 mod partition;
@@ -12,37 +13,37 @@ use world::World;
 
 use crate::random;
 
-/// What does not hold.
+/// A violated invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Broken {
-    /// A replay of the log knows something else than the coordinator that wrote it.
+    /// Replaying the log gives a different state than the writer has.
     ReplayDiffers,
-    /// A transaction is open in a partition, and nobody will end it.
+    /// A transaction is hanging in a partition.
     Hangs,
-    /// A marker ended another transaction than the one that it was decided for, or two are open as one.
+    /// A marker ended the wrong transaction, or two transactions were merged into one.
     EndsAnother,
-    /// A producer id was given in an epoch that it had before, or in one that is nobody's.
+    /// A producer id was issued with an epoch that was already used or is reserved.
     EpochFell,
-    /// A client that did nothing wrong was told to give up.
+    /// A client was fenced without cause.
     InnocentFenced,
-    /// What a client was told of a transaction's end is not what its partitions have.
+    /// The result that a client received differs from the result in its partitions.
     ToldOtherwise,
 }
 
-/// A rule that is taken out.
+/// A rule to disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Without {
     /// The record names the next producer id.
     NextProducerInRecord,
-    /// The next coordinator orders markers again.
+    /// A new coordinator requests the markers again.
     MarkersAfterFailover,
-    /// Partitions refuse markers of an earlier coordinator.
+    /// Partitions reject markers from an earlier coordinator.
     CoordinatorEpochs,
     /// Producer ids are fresh.
     FreshProducerIds,
-    /// Answers wait until what they rest on is committed.
+    /// Responses wait until the records that they depend on are committed.
     CommittedAnswers,
-    /// The second protocol gives each transaction an epoch of its own: here requests come late under the first one.
+    /// Protocol V2 gives each transaction its own epoch. Without this rule, V1 requests also arrive late.
     EpochPerTransaction,
 }
 
@@ -53,7 +54,7 @@ fn every_life_keeps_what_was_promised() {
     }
 }
 
-/// The seeds that notice are printed with `--nocapture`: they are others whenever the model changes.
+/// `--nocapture` prints the seeds that detect each missing rule. They change whenever the model changes.
 #[test]
 fn each_rule_is_missed() {
     for (without, broken) in [

@@ -1,4 +1,4 @@
-//! What a partition keeps of producers, as far as markers and coordinators are concerned.
+//! A model of a partition's producer state, limited to what markers and coordinators need.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use protocol::{CoordinatorEpoch, ProducerEpoch, ProducerId};
 use super::Without;
 use crate::transaction::{MarkerOrder, Producer};
 
-/// One producer.
+/// The state of one producer.
 #[derive(Clone, Copy, Debug)]
 struct Written {
     epoch: ProducerEpoch,
@@ -17,12 +17,12 @@ struct Written {
     open: Option<usize>,
 }
 
-/// How a partition takes a record or a marker.
+/// The result of appending a record or a marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Takes {
-    /// As part of this transaction, or as the end of it; nothing was open where there is none.
+    /// It was accepted as part or end of this transaction. `None` means that no transaction was open.
     Of(Option<usize>),
-    /// Whoever sent it has been replaced.
+    /// The sender is fenced.
     Refused,
 }
 
@@ -30,7 +30,7 @@ pub(super) enum Takes {
 pub(super) struct Partition(BTreeMap<ProducerId, Written>);
 
 impl Partition {
-    /// A record of a transaction; it goes into the one that is open.
+    /// Appends a transactional record, which joins the open transaction.
     pub(super) fn write(&mut self, producer: Producer, transaction: usize) -> Takes {
         let written = self.0.entry(producer.id).or_insert(Written {
             epoch: producer.epoch,
@@ -70,7 +70,7 @@ impl Partition {
         Takes::Of(written.open.take())
     }
 
-    /// Transactions without an end.
+    /// Returns the number of open transactions.
     pub(super) fn open(&self) -> usize {
         self.0.values().filter(|written| written.open.is_some()).count()
     }

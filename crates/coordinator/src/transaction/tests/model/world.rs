@@ -1,4 +1,4 @@
-//! Clients, one coordinator after another, partitions, and what is on its way between them.
+//! The model's clients, successive coordinators and partitions, and the messages in flight between them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::transaction::{
     TransactionConfig, TransactionReply, TransactionRequest, TransactionShard, record,
 };
 
-/// How many things happen before faults end.
+/// The number of steps before fault injection stops.
 const STEPS: usize = 250;
 
 /// One transaction, as its client and the partitions know it.
@@ -28,7 +28,7 @@ struct Life {
     touched: BTreeSet<usize>,
     /// How it ended in each partition.
     ended: BTreeMap<usize, TransactionEnd>,
-    /// What its client was told.
+    /// The result that its client received.
     told: Option<TransactionEnd>,
 }
 
@@ -43,14 +43,14 @@ pub(super) struct World {
     log: Vec<CoordinatorRecord>,
     committed: usize,
     clients: Vec<Client>,
-    /// Requests of the second protocol that may come once more.
+    /// V2 requests that may be delivered again.
     sent: Vec<TransactionRequest>,
     tokens: u64,
     asked: BTreeMap<ReplyToken, (usize, u64)>,
-    /// Answers and orders, with the length of the log that they wait for.
+    /// Responses and commands, each with the log length that it waits for.
     answers: Vec<(usize, ReplyToken, Reply)>,
     orders: Vec<(usize, MarkerOrder)>,
-    /// Markers that somebody sees to; also for coordinators that are no more.
+    /// Marker commands in progress, including those of earlier coordinators.
     tasks: Vec<MarkerOrder>,
     reports: Vec<MarkerReport>,
     partitions: [Partition; PARTITIONS],
@@ -61,7 +61,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Runs one life to its end, and then judges it.
+    /// Runs one simulation to its end and checks the invariants.
     pub(super) fn live(seed: u64, without: Option<Without>) -> Result<(), Broken> {
         let mut world = Self::new(seed, without);
         for _ in 0..STEPS {
@@ -83,7 +83,7 @@ impl World {
             ..TransactionConfig::default()
         };
         let clients = Client::all();
-        // Near the end of their epochs, so that each life sees it.
+        // Start near the maximum epoch, so that every run exhausts the epochs.
         let known = clients.iter().zip(1..).map(|(client, id)| {
             let epoch = ProducerEpoch(32_757 + random.below(10) as i16);
             let producer = Producer {
@@ -168,7 +168,7 @@ impl World {
         }
         client.sent += 1;
         let request = client.request(asks, fresh);
-        // A client that has just started fences whoever has its name: that is no repetition.
+        // A new client fences the current owner of its transactional id, so its request is never redelivered.
         let comes_late =
             client.version == TransactionVersion::V2 || self.without == Some(Without::EpochPerTransaction);
         if comes_late && asks != Asks::Initialize(None) {
@@ -185,7 +185,7 @@ impl World {
         ReplyToken(self.tokens)
     }
 
-    /// A request that was sent before arrives once more, and nobody hears the answer.
+    /// Redelivers an earlier request and discards the response.
     fn repeat_late(&mut self) -> Result<(), Broken> {
         if self.sent.is_empty() {
             return Ok(());
@@ -198,7 +198,7 @@ impl World {
         self.absorb(outcome)
     }
 
-    /// Takes what came of an event: records are in the log, and nothing is committed yet.
+    /// Takes an event's outcome. Its records are appended but not committed yet.
     fn absorb(&mut self, outcome: Outcome) -> Result<(), Broken> {
         for record in outcome.records {
             let record = self.written(record);
@@ -235,7 +235,7 @@ impl World {
         record::encode(&id, without_next.as_ref(), FeatureLevel::Tagged)
     }
 
-    /// Everything in the log is committed, and what waited for that leaves; some answers are lost.
+    /// Commits the whole log and releases the waiting responses and commands. Some responses are lost.
     fn replicate(&mut self) -> Result<(), Broken> {
         self.committed = self.log.len();
         for (_, token, reply) in std::mem::take(&mut self.answers) {
@@ -249,7 +249,7 @@ impl World {
         Ok(())
     }
 
-    /// An order takes the place of the one before it on the same broker.
+    /// Starts a command, replacing the previous one on the same broker.
     fn begin_task(&mut self, order: MarkerOrder) {
         let is_replaced =
             |id: &_, epoch| *id == order.transactional_id && epoch == order.marker.coordinator_epoch;
@@ -328,7 +328,7 @@ impl World {
         }
         let at = self.random.below(self.tasks.len());
         let task = self.tasks[at].clone();
-        // What an earlier coordinator ordered is slow: the cluster has gone on.
+        // Delay an earlier coordinator's markers, so that the cluster moves on first.
         if task.marker.coordinator_epoch < self.epoch && !self.random.once_in(8) {
             return Ok(());
         }
@@ -361,7 +361,7 @@ impl World {
         Ok(())
     }
 
-    /// One report reaches the coordinator, whoever that is by now; sometimes it comes again later.
+    /// Delivers one report to the current coordinator. It is sometimes delivered again later.
     fn report(&mut self) -> Result<(), Broken> {
         if self.reports.is_empty() {
             return Ok(());
@@ -398,7 +398,7 @@ impl World {
             };
             let before = ongoing(&self.shard);
             let outcome = self.shard.tick(self.now);
-            // They took too long.
+            // These transactions timed out.
             let aborted: BTreeSet<_> = before.difference(&ongoing(&self.shard)).cloned().collect();
             for client in self
                 .clients
@@ -412,15 +412,15 @@ impl World {
         Ok(())
     }
 
-    /// The coordinator is gone; of what was not committed, the next one finds some. Or it is the same one, which could
-    /// not append.
+    /// Fails over to a new coordinator, which keeps part of the uncommitted log, or reloads the same one after a failed
+    /// append.
     fn fail_over(&mut self) -> Result<(), Broken> {
         let kept = self.committed + self.random.below(self.log.len() - self.committed + 1);
         self.log.truncate(kept);
         if !self.random.once_in(4) {
             self.epoch.0 += 1;
         }
-        // Nobody loads in no time.
+        // Loading takes time.
         self.now.instant_ms += 1;
         self.answers.clear();
         self.orders.clear();
@@ -452,7 +452,7 @@ impl World {
         self.shard.loaded(self.now);
     }
 
-    /// Clients are gone, and everything else works.
+    /// Runs without clients or faults until everything has finished.
     fn come_to_rest(&mut self) -> Result<(), Broken> {
         for _ in 0..8 {
             self.pass(TIMEOUT_MS as u64 / 2)?;
@@ -473,7 +473,7 @@ impl World {
         Ok(())
     }
 
-    /// Each transaction has one end, and it is what the client was told.
+    /// Checks that each transaction has one result, and that its client received the same result.
     fn judge(&self) -> Result<(), Broken> {
         for transaction in &self.transactions {
             let end = |partition| transaction.ended.get(partition).copied();

@@ -1,4 +1,4 @@
-//! Clients of a group: what they say, and what they make of the answers.
+//! Simulated group clients: the requests that they send, and how they handle responses.
 
 use std::collections::BTreeMap;
 
@@ -16,22 +16,22 @@ use crate::group::{
     tests::bench::{commit, error_of, heartbeat, join, leave, subscription, sync, text, topic_id},
 };
 
-/// What a client may subscribe to.
+/// The subscriptions that a client can choose from.
 pub(super) const SUBSCRIPTIONS: [&[&str]; 3] = [&["t", "u"], &["t"], &["u"]];
 
 /// How a client behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Of the KIP-848 protocol.
+    /// A KIP-848 consumer.
     Consumer,
-    /// The same with an instance id.
+    /// A static KIP-848 consumer.
     StaticConsumer,
-    /// Of the KIP-848 protocol, subscribing with an expression.
+    /// A KIP-848 consumer with a regular expression subscription.
     Pattern,
-    /// Of the classic protocol: it keeps what it has while it joins, gives up what it was not assigned
-    /// again, and then joins once more.
+    /// A cooperative classic consumer. It keeps its partitions while it joins, revokes those that were not reassigned
+    /// to it, and then rejoins.
     Cooperative,
-    /// Of the classic protocol with an instance id, giving everything up before it joins.
+    /// A static, eager classic consumer. It revokes all partitions before it joins.
     StaticEager,
 }
 
@@ -74,30 +74,30 @@ impl Kind {
 pub(super) enum Phase {
     #[default]
     Out,
-    /// Of a classic client: it has a generation, and waits to learn what it owns.
+    /// A classic client has a generation and is waiting for its assignment.
     Joined,
     In,
 }
 
-/// A client as it sees itself.
+/// A client's own state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Client {
-    /// Which life of the process this is.
+    /// The incarnation of the client's process.
     life: u32,
     pub(super) member_id: String,
     epoch: i32,
     pub(super) phase: Phase,
-    /// What it wants, as an index of [`SUBSCRIPTIONS`].
+    /// Its subscription, as an index into [`SUBSCRIPTIONS`].
     pub(super) wants: usize,
-    /// Whether the coordinator has been told so.
+    /// Whether it has sent that subscription to the coordinator.
     pub(super) said: bool,
-    /// Whether an answer was lost: then it says everything, to be told everything.
+    /// Whether a response was lost. It then sends a full request to get a full response.
     repeats: bool,
-    /// What it was last told to have.
+    /// The last assignment that it received.
     told: Places,
-    /// What it reads from.
+    /// The partitions that it consumes.
     pub(super) owns: Places,
-    /// Of the leader of a classic generation: whom it is to assign to, and what they keep meanwhile.
+    /// For a classic leader: the members to assign to, and the partitions that they still own.
     leads: Option<Vec<(String, Places)>>,
     pub(super) waits_for: Option<ReplyToken>,
 }
@@ -108,7 +108,7 @@ impl World {
         self.clients[client].waits_for = Some(token);
     }
 
-    /// A ConsumerGroupHeartbeat; what is left out is as before.
+    /// Sends a ConsumerGroupHeartbeat request. Omitted fields are unchanged.
     pub(super) fn send_beat(&mut self, n: usize, full: bool, reports: bool) {
         let me = &mut self.clients[n];
         if me.member_id.is_empty() {
@@ -169,7 +169,7 @@ impl World {
                 members.iter().map(|(id, _)| (id, Places::new())).collect();
             for (turn, place) in self.all_places().into_iter().enumerate() {
                 let (owner, _) = &members[turn % members.len()];
-                // What somebody else still has is assigned in the next generation.
+                // A partition that another member still owns is assigned in the next generation.
                 let is_kept = members
                     .iter()
                     .any(|(id, keeps)| id != owner && keeps.contains(&place));
@@ -209,7 +209,7 @@ impl World {
             return;
         }
         let joins = me.phase == Phase::Out;
-        // It gives up what is no longer its own, then takes what is.
+        // It revokes the partitions that it lost, and then takes the new ones.
         let me = &mut self.clients[n];
         me.owns = me.told.clone();
         self.send_beat(n, joins, true);
@@ -252,13 +252,13 @@ impl World {
         let token = self.bench.send(9, GroupRequest::CommitOffsets(body));
         let accepted = self.bench.error(token) == Some(ErrorCode::None);
         if accepted {
-            // Acknowledged when it is committed; here at once.
+            // A commit is acknowledged once its record is committed, which happens immediately here.
             self.committed = self.bench.log.len();
             self.acknowledged = Some((offset, self.committed));
         }
     }
 
-    /// A client hears nothing: it tries again, and says everything.
+    /// Drops a response. The client retries with a full request.
     pub(super) fn lose_answer(&mut self, n: usize, token: ReplyToken) {
         let me = &mut self.clients[n];
         if me.waits_for == Some(token) {
@@ -301,7 +301,7 @@ impl World {
                 let share = decode(&reply.assignment);
                 let me = &mut self.clients[n];
                 me.phase = Phase::In;
-                // Whoever gives something up says so by joining again.
+                // A member reports a revocation by rejoining.
                 me.said &= me.owns.is_subset(&share);
                 me.told.clone_from(&share);
                 me.owns = share;
@@ -313,7 +313,7 @@ impl World {
                     self.clients[n].member_id.clear();
                 }
             }
-            // To find its group again, or to wait for its own former self.
+            // It rejoins to find its group again, or to wait for its previous incarnation to leave.
             (
                 GroupReply::ConsumerHeartbeat(_),
                 ErrorCode::GroupIdNotFound | ErrorCode::UnreleasedInstanceId,
@@ -335,7 +335,7 @@ impl World {
         }
     }
 
-    /// In one life of the group a member is never told an epoch that is lower than the last.
+    /// Checks that a member's epoch never decreases within one incarnation of the group.
     fn check_epoch(&mut self, n: usize, epoch: i32, life: usize) {
         let member = self.clients[n].member_id.clone();
         let last = self.epochs.entry((life, member)).or_default();
@@ -364,7 +364,7 @@ impl World {
         }
     }
 
-    /// A client stops reading, and begins anew.
+    /// Makes a client drop its partitions and start over.
     fn abandon(&mut self, n: usize) {
         let me = &mut self.clients[n];
         me.epoch = 0;
@@ -401,7 +401,7 @@ fn encode(places: &Places) -> bytes::Bytes {
     bytes.into()
 }
 
-/// What a cooperative consumer says that wants these topics, and has these partitions.
+/// Encodes a cooperative consumer's subscription with these topics and owned partitions.
 fn subscription_owning(topics: &[&str], owned: &Places) -> bytes::Bytes {
     let mut bytes = subscription(topics).to_vec();
     bytes[1] = 1;
@@ -409,7 +409,7 @@ fn subscription_owning(topics: &[&str], owned: &Places) -> bytes::Bytes {
     bytes.into()
 }
 
-/// Adds partitions as the embedded protocol has them.
+/// Appends partitions in the embedded consumer protocol.
 fn put(bytes: &mut Vec<u8>, places: &Places) {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in places {

@@ -1,5 +1,5 @@
-//! Random lives of a group with members of both protocols, with coordinators that die and take with them
-//! what was not committed: no partition has two owners, and in the end everything is shared.
+//! A randomized test of a group with members of both protocols, and failovers that lose uncommitted records. No
+//! partition may have two owners, and all partitions must be assigned in the end.
 
 mod clients;
 
@@ -24,28 +24,28 @@ type Places = BTreeSet<Place>;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// A client does what comes next for it, and all that it was told before.
+    /// A client takes its next step and applies its last assignment.
     Act(usize),
-    /// A client says that it is there, and does nothing about what it was told.
+    /// A client heartbeats without applying its assignment.
     Idle(usize),
-    /// A client says everything anew, as after an error.
+    /// A client sends a full request, as it does after an error.
     Repeat(usize),
-    /// A client's process dies and begins anew.
+    /// A client's process restarts.
     Restart(usize),
     Leave(usize),
-    /// A client wants other topics.
+    /// A client changes its subscription.
     Resubscribe(usize, usize),
     Commit(usize),
-    /// Somebody deletes the group, which works while it is empty.
+    /// An admin client deletes the group, which succeeds if it is empty.
     Delete,
-    /// A topic has so many partitions from now on (never fewer).
+    /// A topic grows to this many partitions. It never shrinks.
     Grow(usize),
-    /// Every partition is in another rack from now on.
+    /// Every partition moves to another rack.
     Relocate,
-    /// Everything appended so far is committed, and answers that waited are delivered.
+    /// All appended records are committed, and the waiting responses are delivered.
     Replicate,
     Pass(u64),
-    /// The coordinator dies; of what is not committed, the next one finds the first so many batches.
+    /// The coordinator fails. The next one keeps this many of the uncommitted batches.
     FailOver(usize),
 }
 
@@ -76,19 +76,19 @@ struct World {
     bench: Bench,
     clients: Vec<Client>,
     partitions: BTreeMap<&'static str, usize>,
-    /// How many partitions the topics had, from where in the log on.
+    /// The topics' partition counts, each with the log position from which they apply.
     announced: Vec<(usize, BTreeMap<&'static str, usize>)>,
-    /// Whether the partitions are not in the racks where they were in the beginning.
+    /// Whether the partitions have left their initial racks.
     relocated: bool,
     asked: HashMap<ReplyToken, usize>,
     /// How much of the log is committed.
     committed: usize,
     delivered: BTreeSet<ReplyToken>,
-    /// What is committed: the group's epoch only grows, whichever protocol it speaks.
+    /// The committed state. The group epoch never decreases, under either protocol.
     replica: Replica,
-    /// The epoch that each member was last told in a life of the group.
+    /// The last epoch that each member received, per incarnation of the group.
     epochs: BTreeMap<(usize, String), i32>,
-    /// The last commit that was acknowledged, and where in the log it is at the latest.
+    /// The last acknowledged commit, and an upper bound on its log position.
     acknowledged: Option<(i64, usize)>,
     next_offset: i64,
 }
@@ -96,7 +96,7 @@ struct World {
 impl World {
     fn new() -> Self {
         let mut world = Self {
-            // Empty groups without offsets are deleted again and again.
+            // Empty groups without offsets are deleted frequently.
             bench: Bench::with(GroupConfig {
                 offsets_retention_check_interval_ms: 5_000,
                 ..GroupConfig::default()
@@ -150,7 +150,7 @@ impl World {
                 }
             }
             Step::Repeat(n) => {
-                // The answer that it waits for is given up.
+                // The client stops waiting for its pending response.
                 if self.clients[n].phase == Phase::In {
                     self.send_beat(n, true, true);
                 }
@@ -242,7 +242,7 @@ impl World {
         }
     }
 
-    /// Who reads from a partition is the only one that does, of those whom the coordinator has not given up.
+    /// Checks that no two current members consume the same partition.
     fn check_owners(&self) {
         let members = self.members();
         let mut owners: BTreeMap<Place, usize> = BTreeMap::new();
@@ -258,8 +258,8 @@ impl World {
         }
     }
 
-    /// The members of a group that is stable have every partition of what they subscribe to, each of them once:
-    /// of the topics as they were when its epoch began, for that is when it last looked.
+    /// Checks that a stable group has assigned every subscribed partition exactly once. It uses the topics as of the
+    /// start of the group epoch, when the group last checked them.
     fn check_stable(&self) {
         let snapshot = self.bench.shard.snapshot();
         let group = snapshot.0.get("g").and_then(|group| group.consumer.as_ref());
@@ -267,7 +267,7 @@ impl World {
             return;
         };
         let is_epoch = |record: &CoordinatorRecord| {
-            // Not every record is read for that: its key is of version 3.
+            // Decode only the records with key version 3.
             record.key.starts_with(&[0, 3])
                 && matches!(
                     change(record),
@@ -317,7 +317,7 @@ impl World {
         classic.chain(consumer.map(|(id, _)| id.to_string())).collect()
     }
 
-    /// Left alone, everyone who subscribes gets a share, and everything is shared.
+    /// Checks that without further faults, every subscriber gets partitions and all partitions are assigned.
     fn settle(&mut self) {
         self.bench.replays_every_outcome = false;
         for n in 0..CLIENTS {
@@ -348,7 +348,7 @@ impl World {
         everyone_is_in && self.bench.state() == "Stable" && shared == all
     }
 
-    /// The last commit is there, unless the group was deleted after it.
+    /// Checks that the last commit survives, unless the group was deleted after it.
     fn check_commit(&mut self) {
         let Some((offset, upto)) = self.acknowledged else {
             return;

@@ -1,4 +1,4 @@
-//! Groups that go from one protocol to the other: when, what becomes of their members, and what is written.
+//! Tests for protocol migration: when it happens, how it affects members, and which records it writes.
 
 use bytes::Bytes;
 use kafka_protocol::messages::JoinGroupRequest;
@@ -24,12 +24,12 @@ fn a_classic_group_is_upgraded_and_its_members_go_on() {
         (GroupKind::Consumer, "Reconciling")
     );
     assert_eq!(bench.committed("t"), 5);
-    // A commit in what is still the member's generation is good.
+    // A commit with the member's current generation is accepted.
     let reply = bench.ask(8, GroupRequest::CommitOffsets(commit(&a, 1, "t", 6)));
     assert_eq!(error_of(&reply), ErrorCode::None);
     let reply = bench.ask(8, GroupRequest::CommitOffsets(commit(&a, 2, "t", 7)));
     assert_eq!(error_of(&reply), ErrorCode::IllegalGeneration);
-    // Classic members are told to join again, give up, and join once more.
+    // Classic members are told to rejoin, revoke partitions, and rejoin again.
     let mut shares = Vec::new();
     for (id, owned) in [(&a, [0, 1, 2]), (&b, [3, 4, 5])] {
         assert_eq!(beats_classic(&mut bench, id, 1), ErrorCode::RebalanceInProgress);
@@ -66,7 +66,7 @@ fn a_consumer_group_is_downgraded_when_its_last_member_leaves_the_classic_ones_a
         (GroupKind::Classic, "PreparingRebalance")
     );
     for id in [&a, &b] {
-        // One that is in an older epoch is told so, one that is not to join again.
+        // A heartbeat with an old epoch is rejected, and one with the current epoch needs no rejoin.
         let error = beats_classic(&mut bench, id, 1);
         assert_eq!(error, ErrorCode::IllegalGeneration);
         assert_eq!(beats_classic(&mut bench, id, 2), ErrorCode::RebalanceInProgress);
@@ -91,7 +91,7 @@ fn a_downgrade_that_the_coordinator_does_not_live_to_end_goes_on() {
     bench.beat(beats("c", 2));
     bench.beat(beats("c", -1));
     bench.fail_over();
-    // As far as the log goes the member is still there: it is missed when its session ends.
+    // The log still lists the member, so it is removed when its session expires.
     assert_eq!((kind(&bench), bench.state()), (GroupKind::Classic, "Stable"));
     for _ in 0..9 {
         bench.pass(5_000);
@@ -131,7 +131,7 @@ fn what_members_own_while_they_share_anew_is_given_up_before_others_get_it() {
         tokens.map(|token| bench.joined(token).generation_id)
     };
     assert_eq!(begins_generation(&mut bench), [2, 2]);
-    // Before the leader has assigned, somebody else joins: nobody is assigned anything.
+    // Another member joins before the leader assigns, so no member has an assignment.
     let waiting = bench.send_join(3, joins_classic("", &[]));
     assert_eq!(bench.state(), "PreparingRebalance");
     let reply = bench.beat(joins("c", &["t"]));
@@ -168,7 +168,7 @@ fn what_members_own_while_they_share_anew_is_given_up_before_others_get_it() {
     assert_eq!((all, bench.state()), (vec![0, 1, 2, 3, 4, 5], "Stable"));
 }
 
-/// What the records from the `from`th on take of a batch, in bytes.
+/// Returns the size in a batch of the records in `from..until`, in bytes.
 fn batch_bytes(bench: &Bench, from: usize, until: usize) -> usize {
     bench.log[from..until]
         .iter()
@@ -176,7 +176,7 @@ fn batch_bytes(bench: &Bench, from: usize, until: usize) -> usize {
         .sum()
 }
 
-/// Sets how much one batch may have.
+/// Sets the maximum batch size.
 fn limit(bench: &mut Bench, max_records_bytes: usize) {
     bench.shard.configure(GroupConfig {
         max_records_bytes,
@@ -186,12 +186,12 @@ fn limit(bench: &mut Bench, max_records_bytes: usize) {
 
 #[test]
 fn what_changes_the_protocol_fits_one_batch_with_its_framing() {
-    // How much it is.
+    // Measure the size first.
     let mut bench = bench();
     classic_group(&mut bench);
     let before = bench.log.len();
     bench.beat(joins("c", &["t"]));
-    // The tombstone; three records of each of two members; the group's epoch and the target's.
+    // The tombstone, three records for each of two members, the group epoch and the target epoch.
     let upgrade = batch_bytes(&bench, before, before + 1 + 2 * 3 + 2);
     let before = bench.log.len();
     bench.beat(beats("c", -1));
@@ -223,7 +223,7 @@ fn what_follows_from_each_timer_is_an_event_of_its_own() {
     let mut bench = bench();
     classic_group(&mut bench);
     bench.beat(joins("c", &["t"]));
-    // The sessions of all of them end in one tick, which changes the protocol on its way.
+    // All sessions expire in one tick, which also changes the protocol.
     let mut now = bench.now;
     now.instant_ms += 100_000;
     let outcome = bench.shard.tick(now);
@@ -321,7 +321,7 @@ fn the_policy_says_which_way_a_group_may_go() {
 
 #[test]
 fn what_cannot_be_a_consumer_group_stays_classic() {
-    // Not consumers.
+    // The members are not consumers.
     let mut bench = bench();
     bench.send_join(3, join("", &["range"]).with_protocol_type(text("connect")));
     bench.pass(6_000);
@@ -334,7 +334,7 @@ fn what_cannot_be_a_consumer_group_stays_classic() {
     bench.send_join(3, body);
     bench.pass(6_000);
     assert_eq!(error(&bench.beat(joins("c", &["t"]))), ErrorCode::GroupIdNotFound);
-    // More than a consumer group may have.
+    // The group exceeds the maximum size of a consumer group.
     let mut bench = self::bench();
     classic_group(&mut bench);
     bench.shard.configure(GroupConfig {
@@ -345,11 +345,11 @@ fn what_cannot_be_a_consumer_group_stays_classic() {
         error(&bench.beat(joins("c", &["t"]))),
         ErrorCode::GroupMaxSizeReached
     );
-    // A member that is refused brings nothing about.
+    // A rejected member does not trigger an upgrade.
     bench.shard.configure(GroupConfig::default());
     let bad = joins("c", &["t"]).with_subscribed_topic_regex(Some(text("(")));
     assert_eq!(error(&bench.beat(bad)), ErrorCode::InvalidRegularExpression);
-    // What it leaves would not fit one batch.
+    // The upgrade's records would not fit in one batch.
     bench.shard.configure(GroupConfig {
         max_records_bytes: 400,
         ..GroupConfig::default()
@@ -365,7 +365,7 @@ fn what_cannot_be_a_consumer_group_stays_classic() {
 fn a_group_whose_assignor_says_more_than_partitions_stays_classic() {
     let mut bench = bench();
     let ids = classic_group(&mut bench);
-    // Its next generation has what only the assignor understands, as those of Kafka Streams have.
+    // The next generation has assignor user data, as in Kafka Streams.
     let tokens = [&ids[0], &ids[1]].map(|id| bench.send_join(9, joins_classic(id, &[])));
     assert_eq!(tokens.map(|token| bench.joined(token).generation_id), [2, 2]);
     let mut custom = share(&[3, 4, 5]).to_vec();
@@ -380,12 +380,12 @@ fn a_group_whose_assignor_says_more_than_partitions_stays_classic() {
     assert_eq!(error(&refused), ErrorCode::GroupIdNotFound);
     let why = refused.error_message.as_deref().unwrap_or_default();
     assert!(why.contains("assignor"), "{why}");
-    // Nobody notices.
+    // The group is unaffected.
     assert_eq!((bench.log.len(), bench.shard.snapshot()), before);
     assert_eq!((kind(&bench), bench.state()), (GroupKind::Classic, "Stable"));
     assert_eq!(synced(&mut bench, &ids[1], 2).assignment, custom);
     assert_eq!(beats_classic(&mut bench, &ids[1], 2), ErrorCode::None);
-    // Neither when the member that has it leaves; then there is nothing to lose.
+    // Once the member with user data leaves, there is nothing to lose.
     bench.ask(5, GroupRequest::Leave(leave(&ids[1], None)));
     bench.beat(joins("c", &["t"]));
     assert_eq!(kind(&bench), GroupKind::Consumer);
@@ -413,7 +413,7 @@ fn static_members_change_their_protocol_and_keep_their_place() {
     let reply = joined(&mut bench, 9, as_i(joins_classic("", &[])));
     assert_eq!((reply.error_code, reply.generation_id), (0, 2));
     assert_eq!(read(&synced(&mut bench, &reply.member_id, 2).assignment), mine);
-    // The last one of the new protocol goes back: so does the group.
+    // When the last KIP-848 member leaves, the group is downgraded.
     bench.beat(beats("c", -1));
     assert_eq!(kind(&bench), GroupKind::Classic);
 }

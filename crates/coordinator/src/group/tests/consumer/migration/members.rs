@@ -24,7 +24,7 @@ fn classic_members_join_a_consumer_group() {
     let reply = bench.beat(beats("c", 1));
     let share = told(&bench, &reply).1.expect("it is to give up");
     bench.beat(owns("c", 1, &share));
-    // What it waits for is free: it is to fetch it.
+    // Its partitions have been released, so it must rejoin to receive them.
     assert_eq!(beats_classic(&mut bench, &id, 2), ErrorCode::RebalanceInProgress);
     let reply = joined(&mut bench, 9, joins_classic(&id, &[]));
     assert_eq!((reply.error_code, reply.generation_id), (0, 2));
@@ -81,7 +81,7 @@ fn what_a_classic_member_may_not_do_in_a_consumer_group_is_refused() {
     assert_eq!(error_of(&reply), ErrorCode::RebalanceInProgress);
 }
 
-/// A consumer group of member `c` and a classic one, whose id and generation are returned.
+/// Creates a consumer group with member `c` and a classic member, and returns the latter's id and generation.
 fn with_classic_member(bench: &mut Bench) -> (String, i32) {
     bench.beat(joins("c", &["t"]));
     let reply = joined(bench, 3, joins_classic("", &[]));
@@ -128,7 +128,7 @@ fn a_removed_member_that_still_owns_something_is_told_to_begin_anew() {
     let reply = joined(&mut bench, 9, joins_classic(&id, &[0, 1, 2]));
     assert_eq!(reply.error_code, ErrorCode::UnknownMemberId.code());
     assert_eq!(bench.shard.lag_view().groups[0].members, 1);
-    // With empty hands it may come under its id, as whoever was given one.
+    // Without partitions, it may rejoin with its id, like a member that was just given one.
     let reply = joined(&mut bench, 9, joins_classic(&id, &[]));
     assert_eq!((reply.error_code, &*reply.member_id), (0, &*id));
 }
@@ -151,11 +151,11 @@ fn a_removed_member_that_keeps_saying_what_it_owned_gets_in_with_a_new_id_once()
     let (error, id) = join(&mut bench, "");
     assert_eq!(error, required);
     assert_eq!(join(&mut bench, &id), (0, id.clone()));
-    // Removed in its turn, it is told, as is the first one still.
+    // Once it is removed too, it is rejected, as the first member still is.
     bench.pass(20_000);
     assert_eq!(join(&mut bench, &id).0, unknown);
     assert_eq!(join(&mut bench, &removed).0, unknown);
-    // Whoever comes too late with its new id, begins anew again.
+    // A member that uses its new id too late must start over.
     let (error, late) = join(&mut bench, "");
     assert_eq!(error, required);
     bench.pass(20_000);

@@ -1,5 +1,4 @@
-//! A group changes its protocol while it runs ([`groups`]), and members of both are in it meanwhile
-//! ([`members`]).
+//! Tests for online protocol migration ([`groups`]), and for groups with members of both protocols ([`members`]).
 
 mod groups;
 mod members;
@@ -27,7 +26,7 @@ fn owning(partitions: &[i32]) -> Bytes {
     bytes.into()
 }
 
-/// A JoinGroup to `t` that says what it owns.
+/// A JoinGroup request for topic `t` that reports owned partitions.
 fn joins_classic(member: &str, owned: &[i32]) -> JoinGroupRequest {
     let mut body = join(member, &["cooperative-sticky"]);
     body.protocols[0].metadata = owning(owned);
@@ -45,7 +44,7 @@ fn share(partitions: &[i32]) -> Bytes {
     bytes.into()
 }
 
-/// The partitions of `t` in a share.
+/// Decodes the partitions of `t` from an assignment.
 fn read(share: &Bytes) -> Vec<i32> {
     if share.len() <= 10 {
         return Vec::new();
@@ -60,7 +59,7 @@ fn kind(bench: &Bench) -> GroupKind {
     bench.shard.lag_view().groups[0].kind
 }
 
-/// Joins a group that answers at once.
+/// Joins a group that responds immediately.
 fn joined(bench: &mut Bench, version: i16, body: JoinGroupRequest) -> JoinGroupResponse {
     let token = bench.send_join(version, body);
     bench.joined(token)

@@ -1,4 +1,4 @@
-//! What is left of a log that was really compacted loads as the whole log did.
+//! Tests that a log loads to the same state after real compaction.
 
 use std::sync::atomic::AtomicBool;
 
@@ -13,7 +13,7 @@ const STEPS: usize = 150;
 const SETTINGS: [(&str, &str); 2] = [("segment.ms", "1"), ("delete.retention.ms", "0")];
 
 impl Bench {
-    /// Compacts what can be, and says how many records that cost.
+    /// Compacts the log and returns the number of removed records.
     fn compact(&self, now_ms: i64) -> u64 {
         let log = self.broker.logs.get(self.partition.tp()).expect("open");
         log.flush().expect("flushes");
