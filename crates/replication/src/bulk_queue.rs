@@ -1,9 +1,10 @@
-//! A queue for steps that move many bytes on an async worker.
+//! A queue for operations that copy many bytes on an async worker.
 //!
-//! tokio runs tasks in the order in which they become ready: behind 500 that each copy a megabyte, a small request waits for all of
-//! them. Here they wait outside the scheduler and are let in one by one, with a look at the sockets in between.
+//! tokio runs tasks in the order in which they become ready, so a small request would wait behind 500 tasks that each
+//! copy a megabyte. Large operations therefore wait here, outside the scheduler. They are admitted one at a time, and
+//! the sockets are polled in between.
 //!
-//! A turn is only a moment to go on, not a permit: a future that nobody polls any more holds up no other.
+//! A turn is a wake-up and not a permit, so a future that is no longer polled blocks no other.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,37 +13,37 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// Smaller steps never wait.
+/// Operations smaller than this never wait.
 const BULK_BYTES: usize = 64 << 10;
-/// So many waiters keep a worker busy for a whole time slice.
+/// The number of waiters that keeps a worker busy for a whole time slice.
 const CROWD: usize = 16;
 
-/// A clone is the same queue.
+/// A queue that admits large copies one at a time. Clones share the same queue.
 #[derive(Clone, Debug, Default)]
 pub struct BulkQueue(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
     waiting: VecDeque<oneshot::Sender<()>>,
-    /// Tasks that give turns; at least one while anybody waits.
+    /// The number of tasks that wake waiters. It is at least one while any waiter is queued.
     dispatchers: usize,
 }
 
 impl BulkQueue {
-    /// Waits until a step over so many bytes may be taken; the caller takes it before it awaits anything else.
+    /// Waits until an operation on `bytes` bytes may run. The caller must run it before it awaits anything else.
     pub async fn turn(&self, bytes: usize) {
         if bytes < BULK_BYTES {
             return;
         }
         let (give, turn) = oneshot::channel();
         self.join(give);
-        // A sender goes unused only with the runtime.
+        // The sender is dropped unused only when the runtime shuts down.
         let _ = turn.await;
     }
 
     fn join(&self, waiter: oneshot::Sender<()>) {
         let runtime = Handle::current();
-        // One worker is left to everybody else.
+        // Leave one worker for all other tasks.
         let most = (runtime.metrics().num_workers() - 1).max(1);
         let mut state = self.0.lock();
         state.waiting.push_back(waiter);
@@ -56,10 +57,10 @@ impl BulkQueue {
     async fn dispatch(self) {
         while let Some(waiter) = self.next() {
             if waiter.send(()).is_ok() {
-                // The task that was woken runs next on this worker, then what else is ready, then the I/O driver.
+                // The woken task runs next on this worker, then the other ready tasks, then the I/O driver.
                 tokio::task::yield_now().await;
             }
-            // The kernel's scheduler has the same flaw: a thread that was woken waits until this one's time slice is over.
+            // The kernel's scheduler has the same problem: a woken thread waits until this thread's time slice ends.
             if self.0.lock().waiting.len() > CROWD {
                 std::thread::yield_now();
             }

@@ -1,11 +1,11 @@
-//! How changes of partitions' roles and in-sync sets are logged: each by itself while they are few, and by their number
-//! where a broker or a controller is lost and thousands change at once.
+//! Rate-limited logging of role and ISR changes. A few changes are logged individually. When a broker or a controller
+//! fails and thousands of partitions change at once, only their number is logged.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Logs a change of a partition at info level, or, where there are too many, at debug level.
+/// Logs a partition change at info level, or at debug level once the rate limit is reached.
 macro_rules! log_change {
     ($partition:expr, $change:ident, $($field:tt)+) => {{
         let partition = &$partition;
@@ -19,20 +19,20 @@ macro_rules! log_change {
 }
 pub(crate) use log_change;
 
-/// What has changed of a partition.
+/// The kind of partition change that is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PartitionChange {
     Leads,
     Follows,
-    /// A change of the in-sync set was proposed, or refused.
+    /// An ISR change was proposed or rejected.
     InSyncSet,
 }
 
-/// Lines at a time, and how long they count.
+/// The number of info lines allowed per burst, and the length of a burst.
 const LINES: u32 = 50;
 const BURST: Duration = Duration::from_secs(10);
 
-/// Decides which changes get a line at info level.
+/// The rate limiter that decides which changes are logged at info level.
 #[derive(Debug, Default)]
 pub(crate) struct ChangeLog(Mutex<Burst>);
 
@@ -43,7 +43,7 @@ struct Burst {
     unsaid: Unsaid,
 }
 
-/// Changes without a line of their own.
+/// Counts of the changes that were not logged at info level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Unsaid {
     lead: u64,
@@ -52,12 +52,12 @@ struct Unsaid {
 }
 
 impl ChangeLog {
-    /// Whether this change gets a line of its own; else it is counted.
+    /// Returns whether this change may be logged at info level. If not, the change is counted as suppressed.
     pub(crate) fn has_line(&self, change: PartitionChange) -> bool {
         self.0.lock().take(change, Instant::now())
     }
 
-    /// Says how many changes had no line, once a burst is over.
+    /// Logs the number of suppressed changes once the current burst has ended.
     pub(crate) fn tell_unsaid(&self) {
         let Some(unsaid) = self.0.lock().end(Instant::now()) else {
             return;

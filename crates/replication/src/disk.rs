@@ -1,9 +1,8 @@
-//! Threads for what may block on the disk, so that no tokio worker ever does.
+//! Thread pools for blocking disk I/O, so that no tokio worker blocks on the disk.
 //!
-//! A [`Strand`] runs its jobs one at a time in the order of submission: a partition's appends,
-//! truncations and role changes never overlap. Strands share the pool's threads and take turns after
-//! a few jobs each. What waits is bounded: beyond the bound callers are told that the disk is busy
-//! instead of memory growing.
+//! A [`Strand`] runs its jobs one at a time in submission order, so a partition's appends, truncations and role changes
+//! never overlap. Strands share the pool's threads and yield after a few jobs. The queues are bounded: when one is
+//! full, the caller gets a "disk busy" error and memory does not grow.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -15,7 +14,7 @@ use tokio::sync::oneshot;
 
 use crate::metric_names;
 
-/// More disk work is waiting than the bound allows, or the pool has been shut down.
+/// The disk queue is full, or the pool has been shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too much disk work is waiting")]
 pub(crate) struct DiskBusy;
@@ -23,20 +22,20 @@ pub(crate) struct DiskBusy;
 /// A strand yields its thread to others after this many jobs.
 const JOBS_PER_TURN: usize = 16;
 
-/// A partition may have this many jobs waiting. Broker-wide memory is bounded before, by the bytes of
-/// requests in flight; this bounds the queue of one slow disk.
+/// The maximum number of queued jobs per partition. Broker-wide memory is limited earlier, by the bytes of requests in
+/// flight. This limit bounds the queue of one slow disk.
 const JOBS_PER_STRAND_MAX: usize = 4096;
 
 type Job = Box<dyn FnOnce() + Send>;
 type StrandJob = Box<dyn FnOnce() -> Option<Epilogue> + Send>;
 
-/// What a strand's job leaves to be done that needs no order.
+/// Follow-up work that a strand's job returns. It does not need to run in order with other jobs.
 pub(crate) type Epilogue = Box<dyn FnOnce(Blocking)>;
 
-/// Whether an [`Epilogue`] may wait for the disk.
+/// Whether an [`Epilogue`] may block on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Blocking {
-    /// Its strand has been let go, and half of the pool is idle.
+    /// The strand has been released, and at least half of the pool is idle.
     Allowed,
     /// Other jobs need the thread.
     Forbidden,
@@ -50,7 +49,8 @@ enum Task {
 #[derive(Default)]
 struct Ready {
     tasks: VecDeque<Task>,
-    /// Threads that sleep. The last one is woken first: its stack and its allocator's memory are still in the caches.
+    /// Sleeping threads. The last one is woken first, because its stack and allocator memory are still in the CPU
+    /// caches.
     idle: Vec<Thread>,
     closed: bool,
 }
@@ -71,9 +71,9 @@ struct StrandState {
     jobs: VecDeque<StrandJob>,
     /// Whether the strand is in the pool's queue, on one of its threads, or parked.
     scheduled: bool,
-    /// Somebody holds the strand: no job begins.
+    /// Whether a `StrandHold` exists. No job starts while it does.
     held: bool,
-    /// A thread has met the hold and left; whoever lets go schedules the strand again.
+    /// Whether a thread found the strand held and left it. Dropping the hold then reschedules the strand.
     parked: bool,
 }
 
@@ -103,8 +103,8 @@ impl std::fmt::Debug for Strand {
 }
 
 impl DiskPool {
-    /// Starts `threads` (at least one) threads named `name-N`. Up to `jobs_max` jobs outside of
-    /// strands may wait.
+    /// Starts `threads` threads (at least one), named `name-N`. At most `jobs_max` jobs may be queued outside of
+    /// strands.
     pub(crate) fn new(name: &str, threads: usize, jobs_max: usize) -> std::io::Result<Self> {
         let shared = Arc::new(PoolShared {
             ready: Mutex::default(),
@@ -125,7 +125,7 @@ impl DiskPool {
         Ok(pool)
     }
 
-    /// A new, empty strand.
+    /// Creates an empty strand.
     pub(crate) fn strand(&self) -> Strand {
         Strand {
             pool: Arc::clone(&self.shared),
@@ -133,20 +133,20 @@ impl DiskPool {
         }
     }
 
-    /// Runs one job that needs no order, such as a read, and returns its result.
+    /// Runs one unordered job, such as a read, and returns its result.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, DiskBusy> {
         let (done, result) = oneshot::channel();
         self.shared.push_job(Box::new(move || {
-            // Nobody waits any more: the job was done all the same.
+            // The job runs even if the caller no longer waits for it.
             let _ = done.send(job());
         }))?;
         result.await.map_err(|_| DiskBusy)
     }
 
-    /// Lets what is queued run, refuses more, and waits for the threads to end. Blocks.
+    /// Rejects new jobs, lets the queued ones finish, and blocks until the threads have exited.
     pub(crate) fn shutdown(&self) {
         self.shared.close();
         let threads = std::mem::take(&mut *self.threads.lock());
@@ -160,7 +160,7 @@ impl DiskPool {
 
 impl Drop for DiskPool {
     fn drop(&mut self) {
-        // The threads end by themselves; whoever wants to wait for them calls `shutdown`.
+        // The threads exit on their own. Call `shutdown` to wait for them.
         self.shared.close();
     }
 }
@@ -200,7 +200,7 @@ impl PoolShared {
                     }
                     ready.idle.push(me.clone());
                     MutexGuard::unlocked(&mut ready, std::thread::park);
-                    // It may have woken by itself.
+                    // The wake-up may have been spurious.
                     ready.idle.retain(|thread| thread.id() != me.id());
                 }
             };
@@ -240,7 +240,8 @@ impl PoolShared {
 }
 
 impl StrandQueue {
-    /// Whether no job waits; the next one then gets a thread of its own.
+    /// Releases the strand if it has no queued job, and returns whether it did. The next job is then scheduled
+    /// separately.
     fn release_if_empty(&self) -> bool {
         let mut state = self.state.lock();
         state.scheduled = !state.jobs.is_empty();
@@ -257,8 +258,7 @@ fn push_task(mut ready: MutexGuard<'_, Ready>, task: Task) {
     }
 }
 
-/// A job that panics takes neither its thread nor its strand with it; whoever waits for its result
-/// sees that there is none.
+/// Runs a job and catches its panic, so that the thread and the strand survive. The caller then receives no result.
 fn run<T: Default>(job: impl FnOnce() -> T) -> T {
     catch_unwind(AssertUnwindSafe(job)).unwrap_or_else(|_| {
         tracing::error!("a disk job panicked");
@@ -267,7 +267,7 @@ fn run<T: Default>(job: impl FnOnce() -> T) -> T {
 }
 
 impl Strand {
-    /// Queues a job, unless too many wait.
+    /// Queues a job. Fails if the strand's queue is full.
     pub(crate) fn submit(
         &self,
         job: impl FnOnce() -> Option<Epilogue> + Send + 'static,
@@ -275,8 +275,8 @@ impl Strand {
         self.push(JOBS_PER_STRAND_MAX, Box::new(job))
     }
 
-    /// Queues a job however many wait, and returns its result: for what must not be refused and comes
-    /// in small numbers, such as role changes. An error means that the pool has been shut down.
+    /// Queues a job regardless of the queue limit, and returns its result. This is for infrequent work that must not be
+    /// rejected, such as role changes. An error means that the pool has been shut down.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
@@ -293,8 +293,8 @@ impl Strand {
         result.await.map_err(|_| DiskBusy)
     }
 
-    /// Waits until every job queued so far is done, and lets none begin until the guard is dropped: what
-    /// comes meanwhile is queued. For what takes its time elsewhere and must find the log at rest.
+    /// Waits for all queued jobs, and then pauses the strand until the guard is dropped. New jobs are queued in the
+    /// meantime. This is for slow work that runs elsewhere and needs the log to stay unchanged.
     pub(crate) async fn hold(&self) -> Result<StrandHold, DiskBusy> {
         let strand = self.clone();
         self.run(move || {
@@ -323,7 +323,7 @@ impl Strand {
     }
 }
 
-/// Keeps a strand from running jobs; see [`Strand::hold`].
+/// A guard that keeps a strand from running jobs. See [`Strand::hold`].
 #[derive(Debug)]
 pub(crate) struct StrandHold(Strand);
 
@@ -331,7 +331,7 @@ impl Drop for StrandHold {
     fn drop(&mut self) {
         let mut state = self.0.queue.state.lock();
         state.held = false;
-        // Else the thread that ran the holding job is still there, and goes on by itself.
+        // If the strand is not parked, the thread that ran the holding job still has it and continues.
         if std::mem::take(&mut state.parked) {
             drop(state);
             self.0.pool.push_strand(Arc::clone(&self.0.queue));
@@ -406,7 +406,7 @@ mod tests {
                     })
                     .unwrap();
             }
-            // Other strands go on, on the same threads.
+            // Other strands keep running on the same threads.
             other.run(|| ()).await.unwrap();
             assert_eq!(seen.lock().len(), round * 20, "nothing of this round has run");
             drop(hold);

@@ -1,28 +1,27 @@
-//! Why a partition refuses, one enum an operation, and the one place where each cause gets its Kafka
-//! error code.
+//! The errors of partition operations, with one enum per operation, and their mapping to Kafka error codes.
 
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
 
-/// The replica is not in the role, or not in the epoch, that the caller expects.
+/// The replica does not have the role or the leader epoch that the caller expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RoleError {
-    /// Another broker leads, or nobody does.
+    /// Another broker is the leader, or the partition has no leader.
     #[error("this broker does not lead the partition")]
     NotLeader,
-    /// The caller knows an older leader than this one (KIP-320).
+    /// The caller's leader epoch is older than the replica's (KIP-320).
     #[error("leader epoch {asked} is over: the partition is in epoch {current}")]
     Fenced {
-        /// What the caller said.
+        /// The epoch in the request.
         asked: LeaderEpoch,
-        /// What this replica knows.
+        /// The replica's current epoch.
         current: LeaderEpoch,
     },
-    /// The caller knows of a leader that this broker has not heard of yet (KIP-320).
+    /// The caller's leader epoch is newer than the replica's (KIP-320).
     #[error("leader epoch {asked} is not known yet: the partition is in epoch {current}")]
     UnknownEpoch {
-        /// What the caller said.
+        /// The epoch in the request.
         asked: LeaderEpoch,
-        /// What this replica knows.
+        /// The replica's current epoch.
         current: LeaderEpoch,
     },
     /// The replica's storage has failed.
@@ -31,7 +30,7 @@ pub enum RoleError {
 }
 
 impl RoleError {
-    /// Kafka's code.
+    /// Returns the Kafka error code.
     pub fn code(self) -> ErrorCode {
         match self {
             Self::NotLeader => ErrorCode::NotLeaderOrFollower,
@@ -42,29 +41,29 @@ impl RoleError {
     }
 }
 
-/// Why a leader refuses a follower's fetch. Nothing of the fetch was counted.
+/// The reason why a leader rejects a follower's fetch. A rejected fetch acknowledges nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FetchRefused {
-    /// Wrong role or epoch.
+    /// The replica has the wrong role or leader epoch.
     #[error(transparent)]
     Role(#[from] RoleError),
-    /// The broker holds no replica of the partition, as far as this broker knows.
+    /// According to the leader's metadata, the fetching broker is not a replica of the partition.
     #[error("broker {0} holds no replica of the partition")]
     NotReplica(BrokerId),
-    /// An earlier incarnation of the broker (KIP-903).
+    /// The fetch comes from an earlier incarnation of the broker (KIP-903).
     #[error("broker epoch {asked} is over: the broker is in epoch {current}")]
     StaleBrokerEpoch {
-        /// What the fetch said.
+        /// The broker epoch in the fetch.
         asked: BrokerEpoch,
-        /// What the leader knows.
+        /// The latest broker epoch that the leader knows.
         current: BrokerEpoch,
     },
-    /// The follower's log ends outside the leader's log: it has to begin anew at `log_start`.
+    /// The follower's log end offset is outside the leader's log. The follower must restart its log at `log_start`.
     #[error("the follower's log end {log_end} is outside the leader's log, which starts at {log_start}")]
     OutOfRange {
-        /// The follower's.
+        /// The follower's log end offset.
         log_end: Offset,
-        /// The leader's.
+        /// The leader's log start offset.
         log_start: Offset,
     },
     /// The follower's log starts later than the leader's. The follower retries after the leader has applied retention.
@@ -77,7 +76,7 @@ pub enum FetchRefused {
 }
 
 impl FetchRefused {
-    /// Kafka's code.
+    /// Returns the Kafka error code.
     pub fn code(self) -> ErrorCode {
         match self {
             Self::Role(role) => role.code(),
@@ -90,39 +89,39 @@ impl FetchRefused {
     }
 }
 
-/// Why a client's read of positions or records is refused.
+/// The reason why a client's request for offsets or records fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadRefused {
-    /// Wrong role or epoch.
+    /// The replica has the wrong role or leader epoch.
     #[error(transparent)]
     Role(#[from] RoleError),
     /// The offset is not in the log.
     #[error("offset {from} is outside {log_start}..={end}")]
     OutOfRange {
-        /// What was asked for.
+        /// The requested offset.
         from: Offset,
-        /// The first offset that is kept.
+        /// The log start offset.
         log_start: Offset,
-        /// The last offset that may be asked for.
+        /// The highest offset that may be requested.
         end: Offset,
     },
-    /// The answer depends on a high watermark that this replica does not know yet: a follower that
-    /// lags (KIP-392), or a new leader that has not reached the start of its epoch.
+    /// The response depends on a high watermark that this replica does not know yet. The replica is either a lagging
+    /// follower (KIP-392) or a new leader whose high watermark has not reached the start of its epoch.
     #[error("the high watermark is not known far enough")]
     NotAvailable,
     /// The log could not be read.
     #[error("the log could not be read")]
     Storage,
-    /// The log's bytes are damaged.
+    /// The log is corrupt.
     #[error("the log is damaged")]
     Corrupt,
-    /// Too much disk work is waiting; the same request may succeed in a moment.
+    /// The disk queue is full. A retry may succeed.
     #[error("too much disk work is waiting")]
     Busy,
 }
 
 impl ReadRefused {
-    /// Kafka's code.
+    /// Returns the Kafka error code.
     pub fn code(self) -> ErrorCode {
         match self {
             Self::Role(role) => role.code(),
@@ -135,54 +134,53 @@ impl ReadRefused {
     }
 }
 
-/// Why records were not appended, or not acknowledged.
+/// The reason why records were not appended or not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendRefused {
-    /// Wrong role or epoch, before or after the append.
+    /// The replica has the wrong role or leader epoch, before or after the append.
     #[error(transparent)]
     Role(#[from] RoleError),
-    /// Fewer replicas are in sync than `min.insync.replicas`. Nothing was appended.
+    /// The ISR is smaller than `min.insync.replicas`. Nothing was appended.
     #[error("fewer replicas are in sync than min.insync.replicas")]
     NotEnoughReplicas,
-    /// Fewer replicas are in sync than `min.insync.replicas` since the append: the records may stay or
-    /// go.
+    /// The ISR shrank below `min.insync.replicas` after the append. The records may or may not be committed later.
     #[error("fewer replicas are in sync than min.insync.replicas since the append")]
     NotEnoughReplicasAfterAppend,
-    /// The time was up before enough replicas had the records: they may stay or go.
+    /// The request timed out before enough replicas had the records. They may or may not be committed later.
     #[error("the records were appended, but not acknowledged in time")]
     TimedOut,
-    /// A batch of an idempotent producer does not follow its last one.
+    /// An idempotent producer's batch has an out-of-order sequence number.
     #[error("the producer's sequence does not follow")]
     OutOfOrderSequence,
-    /// A newer instance of the producer has written.
+    /// The producer has been fenced by a write with a newer producer epoch.
     #[error("the producer's epoch is fenced")]
     InvalidProducerEpoch,
-    /// The batch does not fit the producer's transactions: it has none open here and its coordinator did not
-    /// announce one, or it has one and the batch is not part of it.
+    /// The batch does not match the producer's transaction state. Either no transaction is open in this partition and
+    /// the coordinator has not confirmed one, or a transaction is open and the batch is not part of it.
     #[error("the producer has no transaction here that the batch could belong to")]
     TransactionState,
-    /// The producer's last transaction has not ended here yet: its marker is on its way.
+    /// The producer's previous transaction is still open in this partition, because its marker has not arrived yet.
     #[error("an earlier transaction of the producer has not ended in this partition")]
     EarlierTransaction,
-    /// A marker of a coordinator that has been replaced.
+    /// The marker comes from a transaction coordinator that has been replaced.
     #[error("a newer transaction coordinator has written markers here")]
     CoordinatorFenced,
-    /// Control records that no coordinator writes.
+    /// The batch contains control records but does not come from a coordinator.
     #[error("only coordinators write control records")]
     ControlRecords,
-    /// The bytes are no whole batches.
+    /// The bytes are not complete record batches.
     #[error("the bytes are no whole record batches")]
     Malformed,
-    /// The disk refused the write; the log is as it was.
+    /// The disk write failed. The log is unchanged.
     #[error("the log could not be written")]
     Storage,
-    /// Too much disk work is waiting. Nothing was appended.
+    /// The disk queue is full. Nothing was appended.
     #[error("too much disk work is waiting")]
     Busy,
 }
 
 impl AppendRefused {
-    /// Kafka's code.
+    /// Returns the Kafka error code.
     pub fn code(self) -> ErrorCode {
         match self {
             Self::Role(role) => role.code(),
@@ -201,41 +199,41 @@ impl AppendRefused {
     }
 }
 
-/// Why a follower did not take what its leader sent, or could not cut its log.
+/// The reason why a follower could not append its leader's batches or truncate its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplicaError {
-    /// The replica does not follow a leader of that epoch any more: the data is void.
+    /// The replica no longer follows the leader of that epoch, so the data is discarded.
     #[error(transparent)]
     Role(#[from] RoleError),
-    /// The data does not follow directly: a new generation begins at the log's end.
+    /// The batches do not start at the log end offset. The follower opens a new stream generation at its log end.
     #[error("the data follows offset {previous}, the log ends at {log_end}")]
     NotNext {
-        /// Where the data expects the log to end.
+        /// The log end offset that the batches expect.
         previous: Offset,
-        /// Where it ends.
+        /// The actual log end offset.
         log_end: Offset,
     },
-    /// What the leader said about the log was said about another end of it: it is asked again.
+    /// The leader's response refers to an earlier state of the log. The follower fetches again.
     #[error("the leader's answer is not about a log that ends at {log_end}")]
     Outdated {
-        /// Where the log ends.
+        /// The current log end offset.
         log_end: Offset,
     },
-    /// Checksum, offsets or epochs of the data are wrong: it was damaged on its way or at the leader.
+    /// The batches have an invalid checksum, offset or epoch. They were corrupted in transit or on the leader.
     #[error("the data is damaged")]
     Damaged,
-    /// The data is not the sending leader's: a batch is of a later epoch than its leadership.
+    /// A batch has a later epoch than the leader that sent it, so it cannot belong to that leader's log.
     #[error("a batch of epoch {found} came from the leader of epoch {leader_epoch}")]
     LaterEpoch {
-        /// The batch's.
+        /// The batch's leader epoch.
         found: LeaderEpoch,
-        /// The leader's.
+        /// The sending leader's epoch.
         leader_epoch: LeaderEpoch,
     },
-    /// The disk is full or there are no descriptors: it may be tried again.
+    /// The broker is out of disk space or file descriptors. The operation can be retried.
     #[error("the disk is full, or no file descriptors are left")]
     Exhausted,
-    /// Too much disk work is waiting: it may be tried again.
+    /// The disk queue is full. The operation can be retried.
     #[error("too much disk work is waiting")]
     Busy,
 }

@@ -1,6 +1,5 @@
-//! What partitions, replication streams and the broker say to each other: the types of a follower's
-//! fetch and its answer, and the traits by which a partition reaches what lies outside this crate's
-//! state.
+//! The types that partitions, replication streams and the broker exchange: a follower's fetch and its response, and the
+//! traits through which a partition calls the rest of the broker.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -9,92 +8,94 @@ use protocol::{
 };
 use storage::{CompactionProgress, RemovalBounds};
 
-/// Where a follower's log stands.
+/// The state of a follower's log.
 ///
-/// `last_epoch` and `log_end` were read together: they name one point of one history.
+/// `last_epoch` and `log_end` are read together, so they identify one point in the log's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// Epoch of the last batch; `None` for an empty log that knows no epoch.
+    /// The leader epoch of the last batch, or `None` if the log is empty and knows no epoch.
     pub last_epoch: Option<LeaderEpoch>,
-    /// The offset that the next record gets.
+    /// The log end offset.
     pub log_end: Offset,
-    /// Everything below has been made durable; never above `log_end`.
+    /// The offset below which all records are durable. It never exceeds `log_end`.
     pub durable: Offset,
-    /// The first offset that is still kept.
+    /// The log start offset.
     pub log_start: Offset,
 }
 
-/// A follower's fetch, which is also its acknowledgement (KIP-101, KIP-320, KIP-903; the broker epoch
-/// belongs to the stream and is passed beside it).
+/// A follower's fetch, which also acknowledges its durable offset (KIP-101, KIP-320, KIP-903). The broker epoch belongs
+/// to the stream and is passed separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
     /// The leader epoch that the follower follows.
     pub leader_epoch: LeaderEpoch,
-    /// Where its log stands.
+    /// The state of the follower's log.
     pub position: Position,
 }
 
-/// What a leader answers to a fetch that it does not refuse.
+/// The leader's decision on a follower's fetch that it does not reject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchVerdict {
-    /// The follower's log is a prefix of the leader's: batches from `next` on follow it directly.
+    /// The follower's log is a prefix of the leader's log. Replication continues at `next`.
     Continue {
-        /// The follower's log end.
+        /// The follower's log end offset.
         next: Offset,
     },
-    /// The follower's (last epoch, log end) is not in the leader's log. It truncates by
-    /// `Partition::truncate_for` and fetches again. Nothing was acknowledged.
+    /// The follower's (last epoch, log end offset) is not in the leader's log. The follower truncates with
+    /// `Partition::truncate_for` and fetches again. The fetch acknowledges nothing.
     ///
-    /// With the leader's own epoch and its log start, this resets a follower whose log cannot be completed.
+    /// The leader also sends this, with its own epoch and log start offset, to reset a follower whose log cannot be
+    /// completed by appending.
     Diverged {
-        /// The largest epoch of the leader's log that is not above the follower's; `None` when the
-        /// leader's log begins with a higher one.
+        /// The largest epoch in the leader's log that does not exceed the follower's, or `None` if the leader's log
+        /// starts with a higher epoch.
         epoch: Option<LeaderEpoch>,
-        /// Where that epoch ends in the leader's log.
+        /// The end offset of that epoch in the leader's log.
         end_offset: Offset,
     },
 }
 
-/// Whom a replica follows, and from where.
+/// A snapshot of a follower replica: its leader and the state of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Following {
-    /// The leader's broker.
+    /// The leader's broker id.
     pub leader: BrokerId,
-    /// The epoch of its leadership.
+    /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Whether the replica was in the ISR when the metadata was last seen. In-sync replicas do not
-    /// share a stream with those that catch up.
+    /// Whether the latest metadata has the replica in the ISR. In-sync replicas do not share a stream with replicas
+    /// that are catching up.
     pub in_sync: bool,
-    /// Whether its disk is full, say: it cannot take more at the moment.
+    /// Whether the replica cannot accept records at the moment, for example because its disk is full.
     pub lacks_room: bool,
-    /// Where the replica's log stands.
+    /// The state of the replica's log.
     pub position: Position,
-    /// How far it has compacted.
+    /// How far the replica has compacted its log.
     pub compaction: CompactionProgress,
 }
 
-/// What a follower says of itself beside its position.
+/// The status and capabilities that a follower reports in addition to its log position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerCondition {
-    /// It cannot take more records at the moment: its disk is full, or no descriptors are left.
+    /// Whether the follower cannot accept records at the moment, because it is out of disk space or file descriptors.
     pub lacks_room: bool,
-    /// It fetches again when only its log start has moved. Brokers of the first release do not, so nobody waits
-    /// for what they delete.
+    /// Whether the follower sends a fetch when only its log start offset has changed. Brokers of the first release do
+    /// not, so DeleteRecords does not wait for them.
     pub tells_log_start: bool,
-    /// It leaves the ELR on [`crate::FetchRefused::IncompleteLog`]. Brokers of older releases would retry forever.
+    /// Whether the follower leaves the ELR on [`crate::FetchRefused::IncompleteLog`]. Brokers of older releases would
+    /// retry forever.
     pub can_leave_elr: bool,
 }
 
-/// Where a leader stands, as of one moment.
+/// A consistent snapshot of a leader's epoch and offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leading {
-    /// The epoch of its leadership.
+    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The offset that the next record gets.
+    /// The log end offset.
     pub log_end: Offset,
-    /// Everything below is committed.
+    /// The high watermark.
     pub high_watermark: Offset,
-    /// The first offset that is kept.
+    /// The log start offset.
     pub log_start: Offset,
     /// Which markers and tombstones its followers may remove.
     pub removal: RemovalBounds,
@@ -103,9 +104,9 @@ pub struct Leading {
 /// Batches read for a follower.
 #[derive(Clone, Debug)]
 pub struct ReplicaRead {
-    /// Whole batches as they lie in the log; empty when there is nothing after `base`.
+    /// Complete batches as stored in the log. Empty if there are no records after `base`.
     pub batches: Bytes,
-    /// Base offset of the first batch; where the read began when there is none.
+    /// The base offset of the first batch, or the requested offset if there is no batch.
     pub base: Offset,
     /// The offset after the last batch.
     pub next: Offset,
@@ -115,69 +116,68 @@ pub struct ReplicaRead {
     pub log_start: Offset,
 }
 
-/// Is told, briefly and often, that a partition has moved.
+/// A listener that is notified when a partition's offsets or role change.
 ///
-/// Called on disk and flush threads, under the lock of the partition's listeners and no other. An implementation must
-/// return at once, and neither subscribe nor end a subscription: note the partition in a set, wake a task. Several moves
-/// may be told as one.
+/// It is called often, on disk and flush threads, with only the partition's listener lock held. An implementation must
+/// return immediately, and must not subscribe or unsubscribe. It typically adds the partition to a set and wakes a
+/// task. Several changes may be coalesced into one call.
 pub trait ProgressListener: Send + Sync {
     /// The partition's log end, durable offset, high watermark or role has changed.
     fn progressed(&self, partition: TopicPartition);
 }
 
-/// Fetches from leaders on behalf of the replicas that follow.
+/// The component that fetches from leaders on behalf of this broker's follower replicas.
 pub trait Followers: Send + Sync {
-    /// `Some`: the replica follows this leader in this epoch, from this position on; what was said
-    /// before about the partition is void. `None`: it follows nobody.
+    /// Sets the leader, epoch and position from which the replica fetches, replacing any earlier assignment. `None`
+    /// stops fetching.
     ///
-    /// Called in the order in which roles change, on a disk thread: must not block. Data of an
-    /// earlier epoch that arrives afterwards is refused by the partition itself.
+    /// This is called on a disk thread, in the order of the role changes, and must not block. The partition itself
+    /// rejects data of an earlier epoch that arrives later.
     fn update(&self, partition: TopicPartition, following: Option<Following>);
 }
 
-/// A change of the ISR that a leader asks the controller for: a compare-and-set on both epochs
-/// (KIP-497).
+/// An ISR change that a leader proposes to the controller. It is a compare-and-set on the leader epoch and the
+/// partition epoch (KIP-497).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterIsr {
-    /// The wanted members, each with the broker epoch that the leader knows it by (KIP-903), in
-    /// ascending order of broker.
+    /// The proposed ISR in ascending order of broker id, with the broker epoch that the leader knows for each member
+    /// (KIP-903).
     pub new_isr: Vec<(BrokerId, BrokerEpoch)>,
-    /// The epoch of the asking leader.
+    /// The proposing leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The partition's record as the leader knows it.
+    /// The latest partition epoch that the leader knows.
     pub partition_epoch: PartitionEpoch,
 }
 
-/// A partition's record after an accepted [`AlterIsr`].
+/// The partition's state after the controller has accepted an [`AlterIsr`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlteredPartition {
-    /// The leader, where there is one.
+    /// The leader, if there is one.
     pub leader: Option<BrokerId>,
-    /// Its epoch.
+    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The record's new epoch; the old one where nothing had to change.
+    /// The new partition epoch, or the old one if nothing had to change.
     pub partition_epoch: PartitionEpoch,
     /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
 }
 
-/// Why an [`AlterIsr`] brought no new record.
+/// The reason why an [`AlterIsr`] did not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IsrError {
-    /// The controller answered: this request has changed nothing.
+    /// The controller rejected the request, which changed nothing.
     #[error("the controller refused the ISR change: {0}")]
     Refused(ErrorCode),
-    /// No answer came. The change may have been made, or may yet be.
+    /// No response arrived. The change may have been applied, or may still be.
     #[error("the outcome of the ISR change is unknown")]
     Unknown,
 }
 
-/// The way to the controller for ISR changes; the broker implements it over its session and gathers
-/// the changes of many partitions into one request.
+/// The channel through which leaders send ISR changes to the controller. The broker implements it on its controller
+/// session, and batches the changes of many partitions into one request.
 pub trait IsrChannel: Send + Sync {
-    /// Proposes a change and answers with its outcome. A partition has at most one proposal under
-    /// way. One whose outcome is unknown is proposed again unchanged: being a compare-and-set it takes
-    /// effect at most once.
+    /// Proposes a change and returns its outcome. A partition has at most one proposal in flight. A proposal with an
+    /// unknown outcome is retried unchanged. It takes effect at most once, because it is a compare-and-set.
     fn propose(
         &self,
         partition: TopicPartition,
@@ -185,21 +185,21 @@ pub trait IsrChannel: Send + Sync {
     ) -> BoxFuture<'static, Result<AlteredPartition, IsrError>>;
 }
 
-/// Why the controller has not noted where a replica lies.
+/// The reason why the controller has not confirmed a replica's log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AssignError {
-    /// The controller answered: nothing was noted.
+    /// The controller rejected the request and recorded nothing.
     #[error("the controller does not note the directory: {0}")]
     Refused(ErrorCode),
-    /// No answer came. It may have been noted, or may yet be.
+    /// No response arrived. The assignment may have been recorded, or may still be.
     #[error("whether the directory was noted is unknown")]
     Unknown,
 }
 
-/// The way to the controller for where replicas lie (KIP-858); the broker implements it.
+/// The channel through which replicas report their log directories to the controller (KIP-858). The broker implements
+/// it.
 pub trait DirectoryChannel: Send + Sync {
-    /// Has the controller note that this broker's replica lies in `directory`. Saying it twice changes
-    /// nothing.
+    /// Asks the controller to record that this broker's replica is in `directory`. The request is idempotent.
     fn assign(
         &self,
         partition: TopicPartition,

@@ -1,13 +1,12 @@
-//! Replicas of partitions: who leads, who is in sync, what is committed.
+//! Partition replication: leader and follower roles, the ISR and the high watermark.
 //!
-//! **Owns** the state of each replica on this broker ([`PartitionState`], pure), the shell that
-//! connects it to its log ([`Partition`]), the set of replicas and its reconciliation with the
-//! metadata ([`ReplicaManager`]), and the replication streams between brokers.
+//! **Owns** the state of each replica on this broker ([`PartitionState`], a pure state machine), the shell that
+//! connects it to its log ([`Partition`]), the set of replicas and its reconciliation with the metadata
+//! ([`ReplicaManager`]), and the replication streams between brokers.
 //!
-//! **Never** decides who leads or who is in the ISR: it proposes to the controller
-//! ([`IsrChannel`]) and follows the metadata. Never acknowledges what is not durable at every member
-//! of the maximal ISR, never blocks a tokio worker on the disk, and never serves one topic's records
-//! for another of the same name.
+//! **Never** decides on the leader or the ISR: it proposes changes to the controller ([`IsrChannel`]) and follows the
+//! metadata. It never acknowledges records that are not durable on every member of the maximal ISR, never blocks a
+//! tokio worker on the disk, and never serves one topic's records for another topic of the same name.
 //!
 //! ```text
 //! log start ≤ high watermark ≤ log end        (follower) durable ≤ log end

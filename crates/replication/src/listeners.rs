@@ -1,4 +1,4 @@
-//! Who wants to know when a partition moves.
+//! Subscriptions to changes of a partition's offsets and role.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,21 +9,22 @@ use protocol::TopicPartition;
 
 use crate::ProgressListener;
 
-/// How a partition has moved. A listener waits for one of these, and is told of those behind it too.
+/// The kind of change that a listener subscribes to. A listener is also notified of every kind that is listed after its
+/// own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Interest {
-    /// More of the log is durable: news for a follower's leader alone.
+    /// The durable offset has advanced. Only a follower's leader needs to know this.
     Durable,
-    /// The log's end or start, or whether its disk has room.
+    /// The log start or end offset has changed, or the disk has become full or has space again.
     Log,
-    /// The high watermark or the role.
+    /// The high watermark or the role has changed.
     HighWatermark,
 }
 
 type Listener = (Interest, Arc<dyn ProgressListener>);
 
-/// A partition's listeners. Thousands of fetches may wait for one partition, and each comes and goes with every append:
-/// neither looks at the others.
+/// A partition's listeners. Thousands of fetches may wait on one partition, and each subscribes and unsubscribes with
+/// every append, so neither operation scans the other listeners.
 #[derive(Default)]
 pub(crate) struct Listeners {
     by_id: Mutex<BTreeMap<u64, Listener>>,
@@ -59,7 +60,7 @@ impl Listeners {
         }
     }
 
-    /// Tells those whom it concerns.
+    /// Notifies the listeners that subscribed to this kind of change.
     pub(crate) fn tell(&self, partition: TopicPartition, moved: Interest) {
         for (interest, listener) in self.by_id.lock().values() {
             if moved >= *interest {
@@ -72,7 +73,7 @@ impl Listeners {
 impl Drop for Subscription {
     fn drop(&mut self) {
         if let Some(listeners) = self.listeners.upgrade() {
-            // Dropped behind the lock: a listener may hold whatever it likes.
+            // Drop the listener after the lock is released, because its destructor may run arbitrary code.
             let listener = listeners.by_id.lock().remove(&self.id);
             drop(listener);
         }

@@ -1,4 +1,5 @@
-//! All replicas of this broker: found by partition, brought in line with the metadata, ticked.
+//! The replica manager, which looks up this broker's replicas, reconciles them with the metadata and runs their
+//! periodic work.
 
 mod directories;
 mod moves;
@@ -22,33 +23,33 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Followers, IsrChannel, Lease, Partition, disk::DiskPool, shared::Shared};
 
-/// Reads and one-off jobs that may wait for a disk thread.
+/// The maximum number of reads and one-off jobs that may wait for a disk thread.
 const WAITING_READS_MAX: usize = 16 * 1024;
 
-/// What a manager needs to know of its broker.
+/// The broker settings that a [`ReplicaManager`] needs.
 #[derive(Debug)]
 pub struct ReplicaManagerConfig {
     /// `node.id`.
     pub broker_id: BrokerId,
-    /// `replica.lag.time.max.ms`: a follower that was not caught up for longer leaves the ISR.
+    /// `replica.lag.time.max.ms`: a follower that has not caught up for this long is removed from the ISR.
     pub lag_max: Duration,
-    /// Threads for appends, and as many for reads; at least one of each.
+    /// The number of append threads, which is also the number of read threads. At least one of each is started.
     pub disk_threads: usize,
-    /// The broker's static values, below what is set for topics.
+    /// The broker's static configuration, which topic configurations override.
     pub node_defaults: NodeDefaults,
-    /// Remembers high watermarks over restarts, where it could be opened.
+    /// The store that keeps high watermarks across restarts, if it could be opened.
     pub hints: Option<HintStore>,
 }
 
-/// What this broker holds under a partition's name.
+/// The state of a replica that this broker hosts.
 #[derive(Clone, Debug)]
 enum Hosted {
     Online(Arc<Partition>),
-    /// Its log does not open: `KAFKA_STORAGE_ERROR` until it can be rebuilt.
+    /// The log cannot be opened. Requests get `KAFKA_STORAGE_ERROR` until the replica can be rebuilt.
     Offline,
 }
 
-/// The replicas of one broker.
+/// The set of replicas on one broker.
 pub struct ReplicaManager {
     me: Weak<Self>,
     shared: Arc<Shared>,
@@ -56,11 +57,11 @@ pub struct ReplicaManager {
     node_defaults: NodeDefaults,
     hints: Option<Arc<HintStore>>,
     partitions: RwLock<HashMap<TopicPartition, Hosted>>,
-    /// One image is applied at a time.
+    /// Held while a metadata image is applied, so that images are applied one at a time.
     applying: tokio::sync::Mutex<reconcile::Applied>,
-    /// High watermarks are being written to the hint store.
+    /// Whether high watermarks are being written to the hint store.
     noting: AtomicBool,
-    /// Replicas whose directories the controller is being told of.
+    /// Replicas whose log directory is being reported to the controller.
     telling: Mutex<HashSet<TopicPartition>>,
     /// Replicas that were assigned to this broker in its last run, until the first image is applied.
     earlier_assignment: Mutex<HashSet<(DirectoryId, TopicPartition)>>,
@@ -79,8 +80,8 @@ impl std::fmt::Debug for ReplicaManager {
 }
 
 impl ReplicaManager {
-    /// A manager without replicas, whose disk threads run and whose clock ticks. Inside a tokio
-    /// runtime. Fails where threads cannot be started.
+    /// Creates a manager without replicas, and starts its disk threads and its maintenance task. It must be called
+    /// inside a tokio runtime. Fails if the threads cannot be started.
     pub fn new(
         config: ReplicaManagerConfig,
         logs: Arc<LogManager>,
@@ -120,14 +121,15 @@ impl ReplicaManager {
         Ok(manager)
     }
 
-    /// Names who fetches for the replicas that follow; once, before the first image is applied. Held
-    /// weakly: who creates it owns it.
+    /// Sets the fetcher for follower replicas. Call it once, before the first image is applied. The manager keeps only
+    /// a weak reference, so the caller must keep the fetcher alive.
     pub fn set_followers(&self, followers: &Arc<dyn Followers>) {
         let first = self.shared.set_followers(followers);
         debug_assert!(first, "followers are named once");
     }
 
-    /// Where large reads take turns; whoever else moves many bytes on this broker's workers queues with them.
+    /// Returns the queue for large reads. Other code that copies many bytes on this broker's workers uses the same
+    /// queue.
     pub fn bulk_queue(&self) -> &crate::BulkQueue {
         &self.shared.bulk
     }
@@ -137,18 +139,18 @@ impl ReplicaManager {
         self.shared.broker
     }
 
-    /// The epoch of this broker's registration, as of the last applied image; −1 before the first.
+    /// Returns this broker's epoch as of the last applied image, or −1 before the first image.
     pub fn broker_epoch(&self) -> BrokerEpoch {
         self.shared.my_epoch()
     }
 
-    /// The image that the replicas are, or are just being, brought in line with.
+    /// Returns the metadata image that was applied last or is being applied.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.shared.image.load_full()
     }
 
-    /// The replica of a partition. A topic that was deleted and created again under its name has
-    /// another id: nobody gets one topic's records for the other's.
+    /// Returns the replica of a partition. A topic that is deleted and recreated gets a new id, so a lookup never
+    /// returns the records of another topic with the same name.
     pub fn partition(&self, tp: TopicPartition) -> Result<Arc<Partition>, ErrorCode> {
         match self.partitions.read().get(&tp) {
             Some(Hosted::Online(partition)) => return Ok(Arc::clone(partition)),
@@ -175,8 +177,8 @@ impl ReplicaManager {
         online.collect()
     }
 
-    /// Replicas whose storage has failed, here or at the start: the controller takes them out of ISR
-    /// and leadership.
+    /// Returns the replicas whose storage has failed, at startup or since. The controller removes them from the ISR and
+    /// from leadership.
     pub fn failed_replicas(&self) -> Vec<TopicPartition> {
         let partitions = self.partitions.read();
         let mut failed = self.shared.failed.lock();
@@ -188,28 +190,28 @@ impl ReplicaManager {
         failed.iter().copied().collect()
     }
 
-    /// How many of so many partitions one tick looks at.
+    /// Returns how many of `partitions` partitions one tick processes.
     pub(crate) fn share_of_tick(&self, partitions: usize) -> usize {
         crate::sweep::share(partitions, self.lag_max)
     }
 
-    /// What the broker leads by now: to be taken with an image, and handed on with it.
+    /// Returns the current leadership lease. Take it when an image is received, and pass it on with that image.
     pub fn lease(&self) -> Lease {
         self.shared.lease()
     }
 
-    /// Stops leading, everywhere and at once: the broker was fenced, or has been without a session for
-    /// so long that it must take itself for fenced. What the metadata says next counts.
+    /// Resigns all leaderships immediately. This is called when the broker is fenced, or has had no controller session
+    /// for so long that it must assume so. The next metadata image assigns the roles again.
     pub fn resign_all(&self) {
-        // Images that are being applied say nothing of what comes after.
+        // An image that is still being applied must not make this broker a leader again.
         self.shared.end_lease();
         for partition in self.partitions() {
             partition.resign();
         }
     }
 
-    /// Stops leading and following, finishes what is queued for the disk, and notes the high
-    /// watermarks. The logs stay open: closing them is their manager's.
+    /// Stops all leaders and followers, finishes the queued disk work, and saves the high watermarks. The logs stay
+    /// open, because the log manager closes them.
     pub async fn shutdown(&self) {
         self.stop.cancel();
         let ticking = self.ticking.lock().take();
@@ -219,7 +221,7 @@ impl ReplicaManager {
             tracing::error!("the replica manager's clock had panicked");
         }
         self.end_all_moves().await;
-        // An image that is being applied is finished first; none is applied afterwards.
+        // Wait for an image that is being applied. No image is applied after this.
         let _turn = self.applying.lock().await;
         let partitions = self.partitions();
         let retiring = partitions.iter().map(|partition| partition.retire());

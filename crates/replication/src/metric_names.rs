@@ -1,4 +1,4 @@
-//! Names of the metrics that this crate reports. Nouns are those of Kafka's own metrics.
+//! The names of this crate's metrics. They follow the names of Kafka's metrics.
 
 /// Gauge: partitions that this broker leads.
 pub const LEADER_COUNT: &str = "ottla_replica_manager_leader_count";
@@ -12,22 +12,22 @@ pub const UNDER_MIN_ISR: &str = "ottla_replica_manager_under_min_isr_partition_c
 pub const AT_MIN_ISR: &str = "ottla_replica_manager_at_min_isr_partition_count";
 /// Gauge: replicas whose storage has failed.
 pub const OFFLINE_REPLICAS: &str = "ottla_replica_manager_offline_replica_count";
-/// Counter: ISR changes proposed that take a follower in.
+/// Counter: proposed ISR expansions.
 pub const ISR_EXPANDS: &str = "ottla_replica_manager_isr_expands_total";
-/// Counter: ISR changes proposed that take followers out.
+/// Counter: proposed ISR shrinks.
 pub const ISR_SHRINKS: &str = "ottla_replica_manager_isr_shrinks_total";
 /// Counter: bytes appended by clients.
 pub const BYTES_IN: &str = "ottla_partition_bytes_in_total";
 /// Counter: bytes appended from leaders.
 pub const REPLICATION_BYTES_IN: &str = "ottla_partition_replication_bytes_in_total";
-/// Counter: bytes sent to replicas that are not in sync and keep to a rate. Kafka's `LeaderReplication`, `byte-rate`.
+/// Counter: bytes sent to throttled replicas that are not in sync. Kafka's `LeaderReplication`, `byte-rate`.
 pub const THROTTLED_BYTES_OUT: &str = "ottla_leader_replication_bytes_total";
-/// Counter: bytes received by such replicas here. Kafka's `FollowerReplication`, `byte-rate`.
+/// Counter: bytes received by this broker's throttled replicas. Kafka's `FollowerReplication`, `byte-rate`.
 pub const THROTTLED_BYTES_IN: &str = "ottla_follower_replication_bytes_total";
-/// Counter: reads and appends refused because too much disk work was waiting.
+/// Counter: reads and appends that were rejected because the disk queue was full.
 pub const DISK_BUSY: &str = "ottla_disk_busy_total";
 
-/// Tells the recorder what each of them means.
+/// Registers the description of each metric with the recorder.
 pub fn describe() {
     metrics::describe_gauge!(LEADER_COUNT, "Partitions that this broker leads");
     metrics::describe_gauge!(PARTITION_COUNT, "Replicas that this broker holds");

@@ -1,9 +1,9 @@
-//! Filling a future log from the current one (KIP-113): what the next step is, and taking it.
+//! Copies a replica's current log into its future log (KIP-113), one step at a time.
 //!
-//! The two belong to one replica, and yet are compared like those of a follower and its leader: by the end of
-//! the future's last epoch. A current log that was truncated meanwhile, in this run or an earlier one, is
-//! found out that way, and nothing has to be remembered. What is copied is of the history that was compared, or it
-//! is not taken: a replica is cut and filled again while its copy is being made.
+//! Both logs belong to one replica, but they are compared like a follower's and a leader's: by the end offset of the
+//! future log's last epoch. This detects a truncation of the current log, in this run or an earlier one, without any
+//! stored state. A replica can be truncated and refilled during the copy, so a chunk is discarded if the current log
+//! was truncated after the comparison.
 
 use protocol::{LeaderEpoch, Offset};
 use storage::{AppendError, FullDisk, Log, ReadRequest, StorageError};
@@ -13,13 +13,13 @@ use crate::{
     partition::{LogEpochs, append_following, last_epoch},
 };
 
-/// Bytes that are copied at once.
+/// The number of bytes copied in one step.
 const CHUNK: usize = 1 << 20;
-/// Steps in which two logs at rest become the same, at most: a log of a terabyte in chunks. More means that
-/// they never will.
+/// The maximum number of steps for making two paused logs equal. It is enough for a log of one terabyte. Needing more
+/// means that the logs will never converge.
 const STEPS_MAX: usize = 1 << 20;
 
-/// One of the two logs.
+/// The offsets and epochs of one of the two logs.
 pub(crate) struct Side<'a> {
     pub(crate) start: Offset,
     pub(crate) end: Offset,
@@ -28,20 +28,20 @@ pub(crate) struct Side<'a> {
     pub(crate) epochs: &'a dyn EpochLookup,
 }
 
-/// What brings the future log closer to the current one.
+/// The next action that brings the future log closer to the current log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// They have nothing in common: begin anew, empty, at this offset.
+    /// The logs have nothing in common. Empty the future log and restart it at this offset.
     Restart(Offset),
-    /// The current log has another history from here on, or none.
+    /// The current log diverges or ends at this offset. Truncate the future log to it.
     Truncate(Offset),
-    /// Take what follows this offset.
+    /// Copy the batches from this offset on.
     Copy(Offset),
-    /// There is nothing more to take.
+    /// There is nothing left to copy.
     Same,
 }
 
-/// Compares the logs. Each step leaves less between them, as long as the current log rests.
+/// Compares the logs and returns the next step. Each step reduces the difference while the current log is unchanged.
 pub(crate) fn next_step(current: &Side<'_>, future: &Side<'_>) -> Step {
     if future.end < current.start || future.start > current.start {
         return Step::Restart(current.start);
@@ -58,13 +58,13 @@ pub(crate) fn next_step(current: &Side<'_>, future: &Side<'_>) -> Step {
     }
 }
 
-/// Up to where the future's history can be the current log's (KIP-101, KIP-279).
+/// Returns the highest offset up to which the future log can match the current log (KIP-101, KIP-279).
 fn agreed_end(current: &Side<'_>, future: &Side<'_>) -> Offset {
     let Some(epoch) = future.last_epoch else {
         return future.end;
     };
     match current.epochs.end_offset_for_epoch(epoch) {
-        // Nothing there is as old as what the future has.
+        // The current log has no epoch as old as the future log's last one.
         None => future.start,
         Some((found, end)) if found == epoch => end,
         Some((found, end)) => {
@@ -74,30 +74,30 @@ fn agreed_end(current: &Side<'_>, future: &Side<'_>) -> Offset {
     }
 }
 
-/// What a step has done.
+/// The result of one copy step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// Batches of so many bytes were taken; whether they were as many as are taken at once.
+    /// `bytes` bytes were copied. `whole_chunk` is true if the chunk size limited the read.
     Copied { bytes: u64, whole_chunk: bool },
-    /// One of the logs was cut: they are to be compared anew.
+    /// One of the logs was truncated, so they must be compared again.
     Cut,
-    /// They hold the same.
+    /// The logs have the same records.
     Same,
 }
 
-/// Why a future log cannot be filled.
+/// The reason why a future log cannot be filled.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MoveError {
-    /// One of the disks refused, or the current log is damaged.
+    /// A disk operation failed, or the current log is corrupt.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The batches cannot follow, which their order in the current log rules out.
+    /// The future log rejected the batches. Their order in the current log should make this impossible.
     #[error(transparent)]
     Append(AppendError),
-    /// The copy would touch what its disk keeps free.
+    /// The copy would use the target disk's reserve.
     #[error("{0}")]
     Full(FullDisk),
-    /// Two logs at rest did not become the same.
+    /// The logs did not converge although the replica was paused.
     #[error("the copy does not become the same as the log")]
     Stuck,
 }
@@ -112,7 +112,7 @@ impl From<AppendError> for MoveError {
 }
 
 impl MoveError {
-    /// Whether trying again may help: space or descriptors lack, or the current log was cut while it was
+    /// Whether a retry may succeed: disk space or file descriptors ran out, or the current log was truncated during the
     /// read.
     pub(crate) fn may_pass(&self) -> bool {
         match self {
@@ -126,7 +126,7 @@ impl MoveError {
 
 /// Takes one step. Blocks on the disk.
 pub(crate) fn take_step(current: &Log, future: &Log) -> Result<Progress, MoveError> {
-    // Before anything is compared.
+    // Read the generation before comparing the logs.
     let generation = current.generation();
     let (current_epochs, future_epochs) = (LogEpochs(current), LogEpochs(future));
     match next_step(&side(current, &current_epochs), &side(future, &future_epochs)) {
@@ -143,9 +143,10 @@ pub(crate) fn take_step(current: &Log, future: &Log) -> Result<Progress, MoveErr
     }
 }
 
-/// Appends to the copy what follows `from` in the current log, if that is still the log that was compared.
+/// Appends the current log's batches from `from` on to the future log, unless the current log was truncated after the
+/// comparison.
 fn copy(current: &Log, future: &Log, from: Offset, generation: u64) -> Result<Progress, MoveError> {
-    // The end as of now: a log that is written to all the time is caught up with all the same.
+    // Read up to the current end offset, so that the copy catches up even with continuous writes.
     let upper = current.log_end_offset();
     let read = current.read(ReadRequest {
         from,
@@ -154,7 +155,7 @@ fn copy(current: &Log, future: &Log, from: Offset, generation: u64) -> Result<Pr
         min_one_batch: true,
     });
     if current.generation() != generation {
-        // It was cut since: what was read may follow another history than the copy's.
+        // The log was truncated, so the batches may not continue the future log's history.
         return Ok(Progress::Cut);
     }
     let read = read?;
@@ -162,15 +163,15 @@ fn copy(current: &Log, future: &Log, from: Offset, generation: u64) -> Result<Pr
     let bytes = read.bytes.len() as u64;
     if !read.bytes.is_empty() {
         let appended = append_following(future, from, read.bytes)?;
-        // Nobody reads the copy yet who would wait for what is committed of its transactions.
+        // The future log has no readers yet, so its completed transactions can be treated as committed.
         future.last_stable_offset(appended.next_offset);
     }
     Ok(Progress::Copied { bytes, whole_chunk })
 }
 
-/// Where the copy leaves the current log's history, although their last epochs agree: it has a batch of an earlier
-/// epoch where the current log is in a later one already. Such copies were made by releases that read without
-/// looking whether the log was cut meanwhile; they are taken up where they were left.
+/// Returns the offset at which the future log diverges although the last epochs match: it has a batch of an earlier
+/// epoch where the current log is already in a later one. Older releases made such copies, because they did not check
+/// for truncation during a read. Their unfinished moves are resumed by this release.
 fn parting(current: &Log, future: &Log) -> Result<Option<Offset>, MoveError> {
     let start = current.log_start_offset().max(future.log_start_offset());
     let mut parting = None;
@@ -192,7 +193,7 @@ fn parting(current: &Log, future: &Log) -> Result<Option<Offset>, MoveError> {
     Ok(parting)
 }
 
-/// Whether compaction has left anything between two offsets.
+/// Whether any batch between the two offsets has survived compaction.
 fn has_batch(log: &Log, from: Offset, upper: Offset) -> Result<bool, StorageError> {
     let read = log.read(ReadRequest {
         from,
@@ -213,8 +214,8 @@ fn side<'a>(log: &Log, epochs: &'a LogEpochs<'_>) -> Side<'a> {
     }
 }
 
-/// Makes the future log the same as the current one, which rests, down to its start and to an epoch that has
-/// no batch yet, and makes all of it durable. Returns the bytes that were copied. Blocks on the disk.
+/// Makes the future log equal to the paused current log, including the log start offset and an epoch that has no batch
+/// yet, and flushes it. Returns the number of bytes copied. Blocks on the disk.
 pub(crate) fn settle(current: &Log, future: &Log) -> Result<u64, MoveError> {
     let mut steps = 0..STEPS_MAX;
     let mut copied = 0;
@@ -255,7 +256,7 @@ mod tests {
 
     use super::*;
 
-    /// Epochs by where they begin.
+    /// Leader epochs with their start offsets.
     struct Epochs {
         starts: Vec<(i32, i64)>,
         end: i64,
@@ -274,7 +275,7 @@ mod tests {
         }
     }
 
-    /// The step between logs of these starts, epochs and ends.
+    /// Returns the next step for two logs, each given as (start offset, epochs, end offset).
     fn step(current: (i64, &[(i32, i64)], i64), future: (i64, &[(i32, i64)], i64)) -> Step {
         let epochs = |(_, starts, end): (i64, &[(i32, i64)], i64)| Epochs {
             starts: starts.to_vec(),
@@ -331,7 +332,7 @@ mod tests {
         log.read(request).expect("read").bytes
     }
 
-    /// The log is cut and gets another leader's records after it was compared with its copy, before it is read.
+    /// The log is truncated and gets another leader's records between the comparison and the read.
     #[test]
     fn what_is_copied_is_of_the_history_that_was_compared() {
         let directory = TempDir::new().expect("a temporary directory");
@@ -352,7 +353,7 @@ mod tests {
         assert_eq!(all(&future), all(&current));
     }
 
-    /// As an earlier release may have left it: the last epochs agree, and the copy has a batch from before that the
+    /// An older release may have left such a copy: the last epochs match, but the copy has an earlier batch that the
     /// log does not have.
     #[test]
     fn a_copy_that_was_mixed_of_two_histories_is_mended() {
@@ -382,16 +383,16 @@ mod tests {
     #[test]
     fn what_was_truncated_is_cut_from_the_copy_too() {
         let copy: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (1, 50)], 80);
-        // Epoch 1 ended at 60 and epoch 3 went on from there.
+        // Epoch 1 ended at offset 60, where epoch 3 started.
         let current: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (1, 50), (3, 60)], 100);
         assert_eq!(step(current, copy), Step::Truncate(Offset(60)));
-        // Epoch 1 never was.
+        // The current log has no epoch 1.
         let current: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (3, 30)], 100);
         assert_eq!(step(current, copy), Step::Truncate(Offset(30)));
         // Shorter, with the same epochs.
         let current: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (1, 50)], 70);
         assert_eq!(step(current, copy), Step::Truncate(Offset(70)));
-        // Nothing is left of it.
+        // The current log is empty.
         assert_eq!(step((0, &[], 0), copy), Step::Truncate(Offset(0)));
     }
 
@@ -404,7 +405,7 @@ mod tests {
             Step::Copy(Offset(70)),
             "the older beginning goes at the end"
         );
-        // The log began anew, further back.
+        // The current log was restarted at a lower offset.
         assert_eq!(
             step((20, &[(2, 20)], 30), (60, &[(1, 60)], 100)),
             Step::Restart(Offset(20))

@@ -8,11 +8,11 @@
 //!                  ▼                         ▼                     ▼
 //!              Core (one mutex, held for microseconds): view of the log, PartitionState, waiters
 //!                  │
-//!                  ▼ after the mutex: answers to producers, listeners, ISR proposals, flush requests
+//!                  ▼ after the mutex: produce responses, listeners, ISR proposals, flush requests
 //! ```
-//! Whatever changes the log's end runs on the partition's strand; the core's *view* of the log changes
-//! with it under the mutex. Every event therefore sees offsets that belong together, and a high
-//! watermark is never judged against a log that is being cut.
+//! Every operation that changes the log end offset runs on the partition's strand, and updates the core's *view* of the
+//! log under the mutex. Every event therefore sees consistent offsets, and the high watermark is never computed from a
+//! log that is being truncated.
 
 mod append;
 mod cleanup;
@@ -61,11 +61,11 @@ use crate::{
 use delete::Deletion;
 use tail::Tail;
 
-/// A replica that this broker holds.
+/// A partition's replica on this broker.
 pub struct Partition {
     tp: TopicPartition,
     topic: TopicName,
-    /// Another one, with the same contents, once the replica has moved to another directory.
+    /// The replica's log. A move to another log directory replaces it with a log that has the same contents.
     log: ArcSwap<Log>,
     strand: Strand,
     shared: Arc<Shared>,
@@ -77,36 +77,38 @@ pub struct Partition {
 
 struct Core {
     state: PartitionState,
-    /// The log's end as of the last finished change, and what of it is durable.
+    /// The log end offset as of the last completed change, and the durable offset.
     end: Offset,
     durable: Offset,
-    /// The log start as of the last event. Retention moves it without one, so the next tick announces that.
+    /// The log start offset as of the last event. Retention advances it without an event, so the next tick announces
+    /// that.
     start: Offset,
     /// Epoch of the last batch; changes together with `end`.
     last_epoch: Option<LeaderEpoch>,
     /// `acks=all`: waiting for the high watermark.
     committed: Waiters,
-    /// `acks=1`: waiting for the leader's disk.
+    /// `acks=1`: waiting for the leader's durable offset.
     durable_here: Waiters,
     /// DeleteRecords: waiting for the followers.
     deletions: Vec<Deletion>,
-    /// What followers are sent next, while this replica leads.
+    /// The cache of the newest batches, from which a leader serves its followers.
     tail: Tail,
-    /// Whether the disk takes what is written.
+    /// Whether the disk accepts writes.
     room: Room,
     copying: Copying,
-    /// The high watermark that the hint store was given last; without a hint a replica begins no higher than with one of zero.
+    /// The high watermark that was last given to the hint store. Having no hint is equivalent to a hint of zero.
     hinted: Offset,
-    /// The leadership and the highest follower log start for which retention was applied ahead of its schedule.
+    /// The leader epoch and the highest follower log start offset for which retention was applied ahead of its
+    /// schedule.
     retention_checked: Option<(LeaderEpoch, Offset)>,
 }
 
-/// Whether a replica's disk has room, as far as the last attempts tell.
+/// Whether a replica's disk has space, judging by the last write and the last flush.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Room {
-    /// The last append or cut failed for want of space or descriptors.
+    /// Whether the last append or truncation ran out of disk space or file descriptors.
     refuses_writes: bool,
-    /// The last flush did.
+    /// Whether the last flush ran out of disk space or file descriptors.
     refuses_flushes: bool,
 }
 
@@ -116,7 +118,7 @@ impl Room {
     }
 }
 
-/// What is to be done once the core is unlocked.
+/// Actions that run after the core's lock is released.
 #[derive(Default)]
 struct After {
     due: Vec<Due>,
@@ -136,7 +138,7 @@ impl std::fmt::Debug for Partition {
     }
 }
 
-/// The log's epochs, as the pure core asks for them.
+/// Gives the pure core access to a log's leader epochs.
 pub(crate) struct LogEpochs<'a>(pub(crate) &'a Log);
 
 impl EpochLookup for LogEpochs<'_> {
@@ -148,17 +150,17 @@ impl EpochLookup for LogEpochs<'_> {
 impl Core {
     fn view(&self, log: &Log) -> LogView {
         LogView {
-            // Retention moves it at any time, but never above the high watermark.
+            // Retention can advance it at any time, but never past the high watermark.
             start: log.log_start_offset().min(self.end),
             end: self.end,
             durable: self.durable,
         }
     }
 
-    /// Takes over where the log is now. Only for the strand, between two changes of the log.
+    /// Updates the view from the log. Call it only on the strand, between two changes of the log.
     ///
-    /// What it takes over from a flush that has ended is told here: the flush itself finds nothing new
-    /// then, and a follower's leader would wait for an acknowledgement that never comes.
+    /// If this picks up the result of a completed flush, it also notifies the listeners. The flush callback would find
+    /// no change, and a follower's leader would wait forever for the acknowledgement.
     fn refresh(&mut self, log: &Log, after: &mut After) {
         let before = (self.end, self.durable);
         self.end = log.log_end_offset();
@@ -167,7 +169,7 @@ impl Core {
         after.moved |= before != (self.end, self.durable);
     }
 
-    /// Runs one event on the state and gathers what follows from it.
+    /// Applies one event to the state, and collects the resulting actions in `after`.
     fn event(
         &mut self,
         partition: &Partition,
@@ -176,7 +178,7 @@ impl Core {
     ) {
         let image = partition.shared.image.load();
         let log = self.view(&partition.log.load());
-        // Retention may have passed what this replica knew to be committed; what is gone was.
+        // The log start offset may have passed the high watermark. Deleted records were committed.
         after.high_watermark_moved |= self.state.on_log_start(log.start);
         after.moved |= std::mem::replace(&mut self.start, log.start) != log.start;
         let facts = Facts {
@@ -193,7 +195,7 @@ impl Core {
             self.committed
                 .release(self.state.high_watermark(), &mut after.due);
             self.tail.forget_below(self.state.high_watermark());
-            // Nothing more is kept of transactions whose markers are committed now.
+            // Let the log drop its state for transactions whose markers are now committed.
             partition
                 .log
                 .load()
@@ -207,7 +209,7 @@ impl Core {
         self.release_deletions(&facts);
     }
 
-    /// More of the log may be durable.
+    /// Picks up the log's durable offset, and completes the `acks=1` requests that it covers.
     fn durable_moved(&mut self, log: &Log, after: &mut After) {
         let durable = log.durable_offset().min(self.end);
         if durable > self.durable {
@@ -217,7 +219,8 @@ impl Core {
         self.durable_here.release(self.durable, &mut after.due);
     }
 
-    /// The replica does not lead any more: nobody's records will be acknowledged here, or sent to others.
+    /// Fails all waiting produce and DeleteRecords requests and clears the tail cache, because the replica is no longer
+    /// the leader.
     fn abandon_producers(&mut self, why: RoleError, after: &mut After) {
         self.committed.refuse_all(why.into(), &mut after.due);
         self.durable_here.refuse_all(why.into(), &mut after.due);
@@ -236,8 +239,8 @@ impl Core {
     }
 }
 
-/// Epoch of the batch before `end`. An epoch that began at the end and has no record is not one: its
-/// leader appended nothing, and a follower that named it would claim a history it does not have.
+/// Returns the leader epoch of the batch before `end`. An epoch that starts at `end` and has no records is ignored: a
+/// follower that reported it would claim a history that it does not have.
 pub(crate) fn last_epoch(log: &Log, end: Offset) -> Option<LeaderEpoch> {
     if end <= log.log_start_offset() {
         return None;
@@ -246,7 +249,7 @@ pub(crate) fn last_epoch(log: &Log, end: Offset) -> Option<LeaderEpoch> {
 }
 
 impl Partition {
-    /// A replica in no role yet. `remembered`: a hint at its high watermark.
+    /// Creates a replica without a role. `remembered` is the saved hint of its high watermark.
     pub(crate) fn new(
         tp: TopicPartition,
         topic: TopicName,
@@ -290,12 +293,12 @@ impl Partition {
         })
     }
 
-    /// The partition's identity.
+    /// Returns the topic id and the partition index.
     pub fn tp(&self) -> TopicPartition {
         self.tp
     }
 
-    /// What clients write and read here, for whoever serves them to count.
+    /// Returns the replica's client traffic counters, which the request handlers update.
     pub fn traffic(&self) -> &Traffic {
         &self.traffic
     }
@@ -305,7 +308,7 @@ impl Partition {
         &self.topic
     }
 
-    /// The replica's log. Only what does not change it may be called from outside.
+    /// Returns the replica's log. Callers outside this type must not modify it.
     pub fn log(&self) -> Arc<Log> {
         self.log.load_full()
     }
@@ -316,7 +319,7 @@ impl Partition {
             .expect("a partition lives in an Arc, and `self` keeps it alive")
     }
 
-    /// Carries out what an event brought about. Never under the core's lock.
+    /// Runs the actions that an event produced. It must not be called under the core's lock.
     fn carry_out(&self, after: After) {
         for due in after.due {
             due.send();
@@ -344,7 +347,7 @@ impl Partition {
         }
     }
 
-    /// Asks the controller for a change of the ISR, and takes its answer.
+    /// Sends an ISR change to the controller, and applies the response when it arrives.
     fn propose(&self, change: AlterIsr) {
         let joins = self
             .core
@@ -378,14 +381,14 @@ impl Partition {
         });
     }
 
-    /// Time has passed: lag, retries, flushes that are due by time.
+    /// Runs the periodic work: the follower lag check, retries and time-based flushes.
     pub(crate) fn tick(&self) {
         self.storage_failed_if_dead();
         let mut after = After::default();
         let proposes = {
             let mut core = self.core.lock();
             core.event(self, &mut after, PartitionState::on_tick);
-            // A flush that failed for want of space or descriptors is tried again.
+            // Retry a flush that ran out of disk space or file descriptors.
             after.flush = core.durable < core.end;
             core.state.leader().is_ok_and(|leader| leader.isr().is_pending())
         };
@@ -399,17 +402,17 @@ impl Partition {
         self.shared.retrying.lock().insert(self.tp);
     }
 
-    /// Is told of every move of the partition: its log end, durable offset, high watermark, role.
+    /// Subscribes to every change of the log end offset, the durable offset, the high watermark and the role.
     pub fn subscribe_append(&self, listener: Arc<dyn ProgressListener>) -> Subscription {
         self.listeners.subscribe(Interest::Durable, listener)
     }
 
-    /// Is told of all that followers are told of, which the durable offset is not.
+    /// Subscribes to the changes that a leader sends to its followers, which exclude the durable offset.
     pub(crate) fn subscribe_log(&self, listener: Arc<dyn ProgressListener>) -> Subscription {
         self.listeners.subscribe(Interest::Log, listener)
     }
 
-    /// Is told when the high watermark or the role changes: what a waiting fetch waits for.
+    /// Subscribes to changes of the high watermark and the role, which is what a waiting fetch needs.
     pub fn subscribe_high_watermark(&self, listener: Arc<dyn ProgressListener>) -> Subscription {
         self.listeners.subscribe(Interest::HighWatermark, listener)
     }
@@ -420,7 +423,7 @@ impl FlushListener for Partition {
         if let Err(FlushFailed::Storage(error)) = &result
             && matches!(**error, StorageError::Closed { .. })
         {
-            // The log that the replica has moved away from; what was in it is durable in the other one.
+            // The replica has moved away from this log. Its records are durable in the new log.
             tracing::debug!(topic = %self.topic, partition = %self.tp.partition, "a flush came too late");
         } else if let Err(error) = result {
             tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "flush failed");
@@ -428,7 +431,7 @@ impl FlushListener for Partition {
             if matches!(&error, FlushFailed::Storage(error) if error.is_exhaustion()) {
                 self.core.lock().room.refuses_flushes = true;
                 self.want_next_tick();
-                // Its leader is told, and need not wait for it.
+                // Report this to the leader, so that it does not wait for this replica.
                 self.listeners.tell(self.tp, Interest::Log);
             }
             return;

@@ -1,4 +1,4 @@
-//! What all partitions of a broker have in common.
+//! State that all partitions of a broker share.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -20,26 +20,27 @@ use crate::{
     throttles::Throttles,
 };
 
-/// What a broker leads by: it ends when the broker gives up its leaderships, because it was fenced or must assume
-/// so. Whoever is told to lead was told it under one of them, and only under the current one does it count.
+/// A token for the period in which a broker may lead partitions. It ends when the broker resigns its leaderships,
+/// because it was fenced or must assume so. Every role assignment carries a lease, and makes the replica a leader only
+/// if that lease is still current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease(u64);
 
 pub(crate) struct Shared {
     pub(crate) broker: BrokerId,
     pub(crate) logs: Arc<LogManager>,
-    /// Appends, truncations and role changes: strands.
+    /// The pool whose strands run appends, truncations and role changes.
     pub(crate) writes: DiskPool,
-    /// Reads, which may be cold and slow and never hold up a write.
+    /// The pool for reads. It is separate, so that slow cold reads never delay a write.
     pub(crate) reads: DiskPool,
-    /// For large reads that the page cache answers on a worker.
+    /// The queue for large reads that are served from the page cache on a tokio worker.
     pub(crate) bulk: BulkQueue,
     pub(crate) isr_channel: Arc<dyn IsrChannel>,
     /// For tasks that are started from disk threads.
     pub(crate) runtime: tokio::runtime::Handle,
-    /// What leaders keep in memory for their followers.
+    /// The memory budget of the leaders' tail caches.
     pub(crate) tails: Arc<TailBudget>,
-    /// What copies of replicas that are not in sync keep to.
+    /// The replication throttles for out-of-sync replicas.
     pub(crate) throttles: Throttles,
     /// `ottla.follower.page.cache.bytes`.
     pub(crate) follower_cache_bytes: AtomicU64,
@@ -51,11 +52,12 @@ pub(crate) struct Shared {
     directories: OnceLock<Arc<dyn DirectoryChannel>>,
     /// Counts replicas and log directories that failed.
     pub(crate) failures: watch::Sender<u64>,
-    /// Replicas that have failed, and perhaps been replaced since: noted after the fact, and before anybody is told.
+    /// Replicas that have failed. Some may have been replaced since. A replica is added after it fails and before
+    /// watchers are notified.
     pub(crate) failed: Mutex<HashSet<TopicPartition>>,
-    /// Replicas that may have something to try again: the next tick is for them, whoever's turn it is.
+    /// Replicas that may have a retry pending. The next tick processes them out of turn.
     pub(crate) retrying: Mutex<HashSet<TopicPartition>>,
-    /// What is logged of changes.
+    /// The rate limiter for logging role and ISR changes.
     pub(crate) changes: ChangeLog,
     started: Instant,
 }
@@ -92,8 +94,8 @@ impl Shared {
         }
     }
 
-    /// Runs disk work that the metadata asks for: in small numbers, in no order, and never refused
-    /// because clients keep the disk busy. An error means that the disk threads have ended.
+    /// Runs disk work for a metadata change. Such jobs are few and unordered, and are never rejected because clients
+    /// keep the disk busy. An error means that the disk threads have stopped.
     pub(crate) async fn run_for_metadata<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
@@ -116,7 +118,7 @@ impl Shared {
         BrokerEpoch(self.my_epoch.load(Ordering::Acquire))
     }
 
-    /// Returns the epoch before.
+    /// Sets this broker's epoch and returns the previous one.
     pub(crate) fn set_my_epoch(&self, epoch: BrokerEpoch) -> BrokerEpoch {
         BrokerEpoch(self.my_epoch.swap(epoch.0, Ordering::AcqRel))
     }
@@ -125,8 +127,8 @@ impl Shared {
         Lease(self.leases_ended.load(Ordering::Acquire))
     }
 
-    /// Before any replica gives up its leadership: one that takes a role meanwhile either sees this, or is among
-    /// those that are told to give up.
+    /// Ends the current lease. Call it before resigning the replicas: a replica that takes a role concurrently then
+    /// either sees the new lease or is resigned with the others.
     pub(crate) fn end_lease(&self) {
         self.leases_ended.fetch_add(1, Ordering::AcqRel);
     }
@@ -135,17 +137,17 @@ impl Shared {
         self.followers.get()?.upgrade()
     }
 
-    /// The way to the controller for directories, where there is one.
+    /// Returns the channel for reporting log directories to the controller, if one is set.
     pub(crate) fn directory_channel(&self) -> Option<Arc<dyn DirectoryChannel>> {
         self.directories.get().cloned()
     }
 
-    /// Returns whether it was the first.
+    /// Sets the channel. Returns false if one was already set.
     pub(crate) fn set_directory_channel(&self, channel: Arc<dyn DirectoryChannel>) -> bool {
         self.directories.set(channel).is_ok()
     }
 
-    /// Returns whether it was the first.
+    /// Sets the fetcher. Returns false if one was already set.
     pub(crate) fn set_followers(&self, followers: &Arc<dyn Followers>) -> bool {
         self.followers.set(Arc::downgrade(followers)).is_ok()
     }

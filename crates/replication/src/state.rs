@@ -1,6 +1,6 @@
-//! What one replica of a partition knows and decides. Pure: events and [`Facts`] in, [`Effects`] out;
-//! no clock, file, socket, task or randomness. The shell ([`crate::Partition`]) and the simulation
-//! drive exactly this.
+//! The state machine of one replica. It is pure: it takes events and [`Facts`] and returns [`Effects`], and uses no
+//! clock, file, socket, task or randomness. The shell ([`crate::Partition`]) and the simulation both drive this same
+//! code.
 
 mod facts;
 mod isr;
@@ -26,62 +26,61 @@ use crate::{
     error::{FetchRefused, ReadRefused, RoleError},
 };
 
-/// A partition's record and what of this broker and of the topic's settings belongs to it.
+/// A partition's registration, with the broker state and topic configuration that are needed to apply it.
 #[derive(Clone, Copy, Debug)]
 pub struct Assignment<'a> {
-    /// The record.
+    /// The partition's registration in the metadata.
     pub registration: &'a PartitionRegistration,
     /// The epoch of this broker's own registration.
     pub my_epoch: BrokerEpoch,
-    /// Whether a record that names this broker as the leader means this process, now. It does not where the image
-    /// is from before this process's registration (no process resumes an epoch that it did not start), and not
-    /// where the broker has given up its leaderships since it got the image.
+    /// Whether this process may lead if the registration names this broker as the leader. It is false if the image is
+    /// older than this process's registration, because no process resumes an epoch that it did not start. It is also
+    /// false if the broker has resigned its leaderships since it received the image.
     pub may_lead: bool,
     /// The topic's `min.insync.replicas`.
     pub min_isr: usize,
 }
 
-/// What a record made of the replica.
+/// The role change that results from applying a partition registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transition {
-    /// It leads, from `start` on. The log notes the epoch's start before anything is appended.
+    /// The replica became the leader at offset `start`. The log records the epoch's start before anything is appended.
     BecameLeader {
         /// The new epoch.
         epoch: LeaderEpoch,
-        /// The log end at which the leadership begins.
+        /// The log end offset at which the epoch starts.
         start: Offset,
     },
-    /// It follows; `None`: nobody leads.
+    /// The replica became a follower.
     BecameFollower {
-        /// The leader's broker.
+        /// The leader, or `None` if the partition has none.
         leader: Option<BrokerId>,
         /// The leader's epoch.
         epoch: LeaderEpoch,
     },
-    /// The same role in the same epoch, with another ISR, other replicas or other settings.
+    /// The role and the leader epoch are unchanged. The ISR, the replicas or the configuration may have changed.
     Updated,
-    /// The record is older than what is known, or than the broker's giving up: ignored.
+    /// The registration was ignored, because it is older than the known state or than the broker's resignation.
     Stale,
-    /// The replica's storage has failed; it stays out until it is created anew.
+    /// The replica's storage has failed. It takes no role until it is recreated.
     Failed,
 }
 
-/// What the shell has to do after an event.
+/// The actions that the shell must take after an event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
-    /// The high watermark has advanced to here.
+    /// The new high watermark, if it has advanced.
     pub high_watermark: Option<Offset>,
-    /// The controller is to be asked for this change of the ISR; its outcome comes back by
-    /// [`PartitionState::on_alter_isr_result`].
+    /// An ISR change to propose to the controller. Pass the outcome to [`PartitionState::on_alter_isr_result`].
     pub propose_isr: Option<AlterIsr>,
-    /// The confirmed ISR has just become too small for `acks=all`: whoever waits for the high
-    /// watermark would wait for as long as that lasts.
+    /// Whether the committed ISR has just become too small for `acks=all`. Requests that wait for the high watermark
+    /// would be stuck until it grows again.
     pub fell_under_min_isr: bool,
     /// The leader's [`PartitionState::removal_bounds`] have changed: its followers need them.
     pub removal_bounds_changed: bool,
 }
 
-/// A replica that follows, or would if there was a leader.
+/// The state of a follower replica, including one whose partition has no leader.
 #[derive(Clone, Debug)]
 pub struct FollowerState {
     leader: Option<BrokerId>,
@@ -92,34 +91,34 @@ pub struct FollowerState {
 }
 
 impl FollowerState {
-    /// Whom it follows.
+    /// Returns the leader, if the partition has one.
     pub fn leader(&self) -> Option<BrokerId> {
         self.leader
     }
 
-    /// Whether the latest record has the replica in the ISR.
+    /// Whether the latest metadata has the replica in the ISR.
     pub fn in_sync(&self) -> bool {
         self.in_sync
     }
 }
 
-/// What the replica is.
+/// A replica's role, with the state that belongs to that role.
 #[derive(Clone, Debug)]
 pub enum Role {
-    /// No record has been seen yet.
+    /// The replica has not been assigned a role.
     Unassigned,
-    /// It leads.
+    /// The replica is the leader.
     Leader(LeaderState),
-    /// It led until this broker gave up its leaderships, and leads again if the metadata still says
-    /// so once the broker is back.
+    /// The replica was the leader until this broker resigned its leaderships. It leads again if the metadata still
+    /// names it when the broker is back.
     Resigned(LeaderState),
-    /// It follows.
+    /// The replica is a follower.
     Follower(FollowerState),
-    /// Its storage has failed.
+    /// The replica's storage has failed.
     Failed,
 }
 
-/// One replica of one partition.
+/// The pure state machine of one replica: its role, its high watermark and its compaction bounds.
 #[derive(Clone, Debug)]
 pub struct PartitionState {
     me: BrokerId,
@@ -139,8 +138,8 @@ pub(crate) fn check_epoch(asked: Option<LeaderEpoch>, current: LeaderEpoch) -> R
 }
 
 impl PartitionState {
-    /// A replica on broker `me` whose log holds what `log` says, with what is remembered of its high
-    /// watermark. Followers leave the ISR after `lag_max` (`replica.lag.time.max.ms`).
+    /// Creates the state of a replica on broker `me` from its log's offsets and its saved high watermark. Followers are
+    /// removed from the ISR after `lag_max` (`replica.lag.time.max.ms`).
     pub fn new(me: BrokerId, lag_max: Duration, log: LogView, remembered: Option<Offset>) -> Self {
         Self {
             me,
@@ -152,7 +151,7 @@ impl PartitionState {
         }
     }
 
-    /// Takes a record of the partition, or newer settings with the same record.
+    /// Applies a new partition registration, or the same registration with new configuration.
     pub fn apply_registration(
         &mut self,
         assignment: &Assignment<'_>,
@@ -171,7 +170,7 @@ impl PartitionState {
             return (Transition::Stale, Effects::default());
         }
         if !assignment.may_lead && self.led_in(record.leader_epoch) {
-            // It has given up, or is about to: the next image tells whether it goes on.
+            // The broker has resigned or is about to. The next image decides whether it leads again.
             return (Transition::Stale, Effects::default());
         }
         let was_under = self.is_under_min_isr();
@@ -194,7 +193,7 @@ impl PartitionState {
                 self.role = Role::Leader(leader);
                 Transition::Updated
             }
-            // The same process, the same history, nothing appended in between: the same leadership.
+            // This is the same process and nothing was appended in between, so the same leadership continues.
             Role::Resigned(mut leader) if leader.epoch() == epoch => {
                 leader.update(assignment, facts);
                 let start = leader.start();
@@ -213,7 +212,7 @@ impl PartitionState {
     }
 
     fn follow(&mut self, record: &PartitionRegistration) -> Transition {
-        // An earlier process of this broker leads nobody.
+        // The named leader may be an earlier process of this broker, which cannot be followed.
         let leader = record.leader.filter(|&leader| leader != self.me);
         let in_sync = record.isr.contains(&self.me);
         if let Role::Follower(follower) = &mut self.role
@@ -238,14 +237,14 @@ impl PartitionState {
         }
     }
 
-    /// The log has grown, or more of it has become durable.
+    /// Handles an advance of the log end offset or the durable offset.
     pub fn on_log_progress(&mut self, facts: &Facts<'_>) -> Effects {
         let mut effects = Effects::default();
         self.advance(facts, &mut effects);
         effects
     }
 
-    /// A follower's fetch arrived.
+    /// Handles a follower's fetch.
     pub fn on_follower_fetch(
         &mut self,
         from: BrokerId,
@@ -259,14 +258,14 @@ impl PartitionState {
         let verdict = leader.fetch(from, broker_epoch, fetch, removed_below, epochs, facts)?;
         let mut effects = Effects::default();
         if matches!(verdict, FetchVerdict::Continue { .. }) {
-            // Before the high watermark moves: a member that joins obeys the one it has reached.
+            // Propose before advancing the high watermark, so that a joining follower already limits the advance.
             effects.propose_isr = leader.propose_expand(from, high_watermark, facts);
             self.advance(facts, &mut effects);
         }
         Ok((verdict, effects))
     }
 
-    /// A follower says how it is, before the fetch that comes with it.
+    /// Handles a follower's status report. Call it before the fetch that carries the report.
     pub fn on_follower_condition(
         &mut self,
         from: BrokerId,
@@ -283,13 +282,13 @@ impl PartitionState {
         effects
     }
 
-    /// The offset below which no live replica shows anything any more, as far as they have told in this epoch.
+    /// Returns the lowest log start offset of all live replicas, as reported in this leader epoch.
     pub fn low_watermark(&self, facts: &Facts<'_>) -> Result<Offset, RoleError> {
         Ok(self.leader()?.low_watermark(facts))
     }
 
-    /// The controller answered a proposal, or did not. An ISR that it has decided counts once the metadata shows
-    /// it, together with the settings that it was decided by.
+    /// Handles the outcome of an ISR proposal. An accepted ISR takes effect only when it arrives in the metadata,
+    /// together with the configuration that the controller used for its decision.
     pub fn on_alter_isr_result(
         &mut self,
         change: &AlterIsr,
@@ -306,7 +305,7 @@ impl PartitionState {
         effects
     }
 
-    /// Time has passed.
+    /// Runs the periodic checks for follower lag and for proposals to retry.
     pub fn on_tick(&mut self, facts: &Facts<'_>) -> Effects {
         let mut effects = Effects::default();
         if let Role::Leader(leader) = &mut self.role {
@@ -316,7 +315,7 @@ impl PartitionState {
         effects
     }
 
-    /// A follower heard its leader's high watermark.
+    /// Handles the high watermark that a follower receives from its leader.
     pub fn on_leader_high_watermark(&mut self, high_watermark: Offset, facts: &Facts<'_>) -> Effects {
         if let Role::Follower(follower) = &mut self.role {
             follower.leader_high_watermark = follower.leader_high_watermark.max(high_watermark);
@@ -324,10 +323,10 @@ impl PartitionState {
         self.on_log_progress(facts)
     }
 
-    /// The follower's log was cut, or begun anew elsewhere: the high watermark stays inside it.
+    /// Handles a truncation or restart of a follower's log, and keeps the high watermark within the log.
     pub fn on_truncated(&mut self, log: LogView) {
         if let Role::Follower(follower) = &mut self.role {
-            // What the leader said is heard again; of what was kept, nothing above the cut counts.
+            // The leader sends its high watermark again. Until then, limit the stored one to the truncated log.
             follower.leader_high_watermark = follower.leader_high_watermark.min(log.end).max(log.start);
         }
         self.high_watermark = self.high_watermark.min(log.end).max(log.start);
@@ -343,14 +342,15 @@ impl PartitionState {
         }
     }
 
-    /// Records below `start` are gone (retention, DeleteRecords, the leader's log start).
+    /// Handles an advance of the log start offset, by retention, DeleteRecords or the leader. Returns whether that has
+    /// raised the high watermark.
     pub fn on_log_start(&mut self, start: Offset) -> bool {
         let moved = start > self.high_watermark;
         self.high_watermark = self.high_watermark.max(start);
         moved
     }
 
-    /// Stops leading until a record says so again: this broker may have been fenced.
+    /// Stops leading until the metadata confirms the leadership again, because this broker may have been fenced.
     pub fn resign(&mut self) -> bool {
         match std::mem::replace(&mut self.role, Role::Unassigned) {
             Role::Leader(leader) => {
@@ -365,12 +365,12 @@ impl PartitionState {
         }
     }
 
-    /// The replica's storage has failed: it answers nothing any more.
+    /// Marks the replica's storage as failed. The replica then rejects all requests.
     pub fn fail(&mut self) {
         self.role = Role::Failed;
     }
 
-    /// The replica is being deleted: it has no role any more.
+    /// Clears the role of a replica that is being deleted.
     pub fn retire(&mut self) {
         self.role = Role::Unassigned;
     }
@@ -389,14 +389,14 @@ impl PartitionState {
         self.assert_invariants(facts.log);
     }
 
-    /// Whether a client may append in this epoch; answers with the epoch.
+    /// Checks that a client may append in the requested epoch, and returns the current leader epoch.
     pub fn check_append(&self, asked: Option<LeaderEpoch>) -> Result<LeaderEpoch, RoleError> {
         let leader = self.leader()?;
         leader.check_epoch(asked)?;
         Ok(leader.epoch())
     }
 
-    /// Whether the confirmed ISR is too small for `acks=all`; false where this replica does not lead.
+    /// Whether the committed ISR is too small for `acks=all`. It is false unless this replica is the leader.
     pub fn is_under_min_isr(&self) -> bool {
         match &self.role {
             Role::Leader(leader) => leader.is_under_min_isr(),
@@ -404,14 +404,15 @@ impl PartitionState {
         }
     }
 
-    /// The offset below which a client's read from `from` may see records.
+    /// Validates a client's read at `from`, and returns the offset below which records are visible.
     ///
-    /// A new leader serves what it knows to be committed, also before it has reached the start of its
-    /// epoch: those records stay. What it may not name yet is the end of them:
+    /// A new leader serves the records that it knows to be committed, even before its high watermark has reached the
+    /// start of its epoch, because those records cannot be lost. It must not report the latest offset yet: see
     /// [`PartitionState::settled_high_watermark`].
     ///
-    /// A follower never says that an offset is out of range above what it has: the leader may have more, and the error
-    /// would reset the consumer (KIP-392). Up to its log's end there is nothing to read yet.
+    /// A follower never reports an offset above its log as out of range. The leader may have more records, and the
+    /// error would reset the consumer (KIP-392). Between its high watermark and its log end offset, it returns no
+    /// records.
     pub fn check_read(
         &self,
         from: Offset,
@@ -453,8 +454,8 @@ impl PartitionState {
         }
     }
 
-    /// The high watermark, where this replica leads in the asked epoch and has reached the start of
-    /// its leadership: what may be told as "the end" of the partition.
+    /// Returns the high watermark that may be reported as the partition's latest offset. Fails unless this replica
+    /// leads in the requested epoch and its high watermark has reached the start of that epoch.
     pub fn settled_high_watermark(&self, asked: Option<LeaderEpoch>) -> Result<Offset, ReadRefused> {
         let leader = self.leader()?;
         leader.check_epoch(asked)?;
@@ -464,17 +465,17 @@ impl PartitionState {
         Ok(self.high_watermark)
     }
 
-    /// Everything below is committed, as far as this replica knows. Never decreases while it leads.
+    /// Returns the high watermark as far as this replica knows it. It never decreases while the replica is the leader.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// What the replica is.
+    /// Returns the replica's role.
     pub fn role(&self) -> &Role {
         &self.role
     }
 
-    /// The leader's state, where this replica leads.
+    /// Returns the leader state, or an error if this replica is not the leader.
     pub fn leader(&self) -> Result<&LeaderState, RoleError> {
         match &self.role {
             Role::Leader(leader) => Ok(leader),
@@ -499,12 +500,12 @@ impl PartitionState {
         }
     }
 
-    /// Whether the replica follows and the latest record has it in the ISR.
+    /// Whether the replica is a follower and the latest metadata has it in the ISR.
     pub fn is_in_sync_follower(&self) -> bool {
         matches!(&self.role, Role::Follower(follower) if follower.in_sync)
     }
 
-    /// Whether the replica follows a leader of this epoch: what else arrives from one is void.
+    /// Checks that the replica follows a leader in this epoch. Data from any other epoch must be discarded.
     pub fn check_follows(&self, epoch: LeaderEpoch) -> Result<(), RoleError> {
         match &self.role {
             Role::Follower(follower) if follower.leader.is_some() => check_epoch(Some(epoch), follower.epoch),
@@ -520,7 +521,7 @@ impl PartitionState {
         self.known_epochs().map(|(leader_epoch, _)| leader_epoch)
     }
 
-    /// Whether this replica leads, or did until it gave up, in this very epoch.
+    /// Whether this replica leads in exactly this epoch, or did until the broker resigned.
     fn led_in(&self, epoch: LeaderEpoch) -> bool {
         matches!(&self.role, Role::Leader(leader) | Role::Resigned(leader) if leader.epoch() == epoch)
     }
@@ -533,9 +534,8 @@ impl PartitionState {
         }
     }
 
-    /// Panics, in tests and debug builds, where an invariant does not hold:
-    /// `log start ≤ high watermark ≤ log end`; a leader is in its own ISR, is a replica, and began
-    /// inside its log.
+    /// Checks the invariants in tests and debug builds: `log start ≤ high watermark ≤ log end`, a leader is a replica
+    /// and a member of its own ISR, and its epoch starts within its log.
     pub fn assert_invariants(&self, log: LogView) {
         debug_assert!(log.start <= log.end && log.durable <= log.end, "{log:?}");
         debug_assert!(

@@ -1,18 +1,19 @@
-//! Periodic work on many partitions, spread over several ticks.
+//! Spreads periodic work on many partitions over several ticks.
 //!
-//! Looking at a partition that does nothing costs a dozen cache misses. A broker with many looks at a share of them in each tick.
+//! Checking an idle partition costs a dozen cache misses, so a broker with many partitions checks only a share of them
+//! in each tick.
 
 use std::time::Duration;
 
-/// Between two ticks, and two heartbeats of a follower.
+/// The interval between ticks, which is also the interval between a follower's heartbeats.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
-/// So many partitions take a millisecond: up to here every tick is for all of them.
+/// Up to this many partitions are all checked in every tick, which takes about a millisecond.
 const SHARE_MIN: usize = 1024;
-/// A round takes at most an eighth of the lag that followers are allowed, which is therefore judged to within that (Kafka: a
-/// half), and at most eight ticks.
+/// A round takes at most eight ticks, and at most an eighth of the allowed follower lag. Lag is therefore detected to
+/// within an eighth of the limit (in Kafka, to within a half).
 const PARTS: u32 = 8;
 
-/// How many of `partitions` one tick looks at, where followers may lag for `lag_max`.
+/// Returns how many of `partitions` one tick checks if followers may lag for `lag_max`.
 pub(crate) fn share(partitions: usize, lag_max: Duration) -> usize {
     let ticks = (lag_max / PARTS).as_millis() / TICK.as_millis();
     let ticks = ticks.clamp(1, PARTS.into()) as usize;

@@ -1,4 +1,4 @@
-//! The rates that a broker keeps to while it copies replicas that are not in sync yet.
+//! A broker's rate limits for replicating to and from replicas that are not in sync yet.
 
 use std::time::{Duration, Instant};
 
@@ -7,21 +7,21 @@ use storage::Throttle;
 
 use crate::metric_names;
 
-/// Who waits for a rate looks again after so long at least, which costs nothing: a short pause is made up for.
+/// The shortest throttle delay. It costs no throughput, because the throttle makes up for a short pause.
 const WAIT_MIN: Duration = Duration::from_millis(20);
-/// And after so long at most: the rate may be another one by then.
+/// The longest throttle delay. The rate limit may have changed by then.
 pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// By which rule a copy is slowed down.
+/// The kind of throttle that applies to a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CopyRate {
-    /// An administrator has listed it (KIP-73).
+    /// An administrator has listed the replica as throttled (KIP-73).
     Listed,
-    /// It is a new replica that nobody has listed.
+    /// The replica is being added and is not listed as throttled.
     Recovery,
 }
 
-/// What a broker sends and receives, each at its own rate over all partitions.
+/// A broker's replication throttles. Sending and receiving each have their own rate, which all partitions share.
 #[derive(Debug, Default)]
 pub(crate) struct Throttles {
     listed: Ends,
@@ -44,7 +44,7 @@ impl Default for Ends {
 }
 
 impl Throttles {
-    /// Other rates from now on.
+    /// Sets new rate limits.
     pub(crate) fn set(&self, rates: ReplicationRates) {
         self.listed.sent.set_rate(bytes_per_second(rates.leader));
         self.listed.received.set_rate(bytes_per_second(rates.follower));
@@ -63,7 +63,7 @@ impl Throttles {
         }
     }
 
-    /// How long nothing more is to be copied; zero: it may go on.
+    /// Returns how long replication must pause. Zero means that it may continue.
     pub(crate) fn wait(&self, end: CopyEnd, rate: CopyRate) -> Duration {
         let owed = self.at(end, rate).owed(Instant::now());
         if owed.is_zero() {
@@ -73,7 +73,7 @@ impl Throttles {
         }
     }
 
-    /// Notes that so many bytes were copied.
+    /// Counts replicated bytes against a throttle.
     pub(crate) fn copied(&self, end: CopyEnd, rate: CopyRate, bytes: u64) {
         self.at(end, rate).take(bytes, Instant::now());
         let name = match end {
@@ -84,8 +84,8 @@ impl Throttles {
     }
 }
 
-/// A rate as [`Throttle`] takes it. With none at all the work waits until there is another rate, but for a piece an
-/// hour.
+/// Converts a configured rate for [`Throttle`]. A rate of zero pauses the work until the rate changes, except for one
+/// chunk per hour.
 pub(crate) fn bytes_per_second(rate: u64) -> f64 {
     if rate == 0 { f64::MIN_POSITIVE } else { rate as f64 }
 }

@@ -1,18 +1,18 @@
-//! Time as the state machines see it: handed in, never read.
+//! Time for the state machines, which receive it as an argument and never read a clock.
 
 use std::time::Duration;
 
-/// Milliseconds on a clock that never goes back and means nothing outside this process.
+/// A time in milliseconds on a monotonic clock. It has no meaning outside this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Now(pub u64);
 
 impl Now {
-    /// How long ago `earlier` was; zero when it lies ahead.
+    /// Returns the time since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
 
-    /// The moment that lies `span` later.
+    /// Returns the time that is `span` later.
     #[must_use]
     pub fn after(self, span: Duration) -> Self {
         let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);

@@ -1,5 +1,5 @@
-//! Producers that wait for an offset to be passed: by the durable offset (`acks=1`) or by the high
-//! watermark (`acks=all`). Ordered by offset, so that progress releases exactly those it concerns.
+//! Produce requests that wait for the durable offset (`acks=1`) or the high watermark (`acks=all`) to reach an offset.
+//! They are ordered by offset, so that progress touches only the requests that it completes.
 
 use std::collections::BTreeMap;
 
@@ -8,21 +8,21 @@ use tokio::sync::oneshot;
 
 use crate::error::AppendRefused;
 
-/// What a producer is told about its records.
+/// The result of a successful append, as it is returned to the producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendResult {
     /// Offset of the first record.
     pub base_offset: Offset,
-    /// The timestamp stamped on the records (ms since 1970), with LogAppendTime.
+    /// The timestamp that was set on the records (ms since 1970) if the topic uses LogAppendTime.
     pub log_append_time: Option<i64>,
-    /// The partition's first offset.
+    /// The partition's log start offset.
     pub log_start_offset: Offset,
 }
 
-/// Where the outcome of an append goes. Dropping it answers that the outcome is not known.
+/// The sender for an append's outcome. Dropping it tells the receiver that the outcome is unknown.
 pub(crate) type Reply = oneshot::Sender<Result<AppendResult, AppendRefused>>;
 
-/// An answer that is due. Sent outside of the partition's lock.
+/// A response that is ready. It is sent after the partition's lock is released.
 #[derive(Debug)]
 pub(crate) struct Due {
     reply: Reply,
@@ -35,12 +35,12 @@ impl Due {
     }
 
     pub(crate) fn send(self) {
-        // A producer that has gone, or whose time was up, is not told.
+        // The producer may have disconnected or timed out.
         let _ = self.reply.send(self.answer);
     }
 }
 
-/// Waiting producers of one partition.
+/// The waiting produce requests of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     waiting: BTreeMap<(Offset, u64), (AppendResult, Reply)>,
@@ -48,14 +48,14 @@ pub(crate) struct Waiters {
     prune_at: usize,
 }
 
-/// Below this many there is no need to look for waiters that gave up.
+/// Abandoned requests are not pruned while fewer than this many requests wait.
 const PRUNE_MIN: usize = 256;
 
 impl Waiters {
-    /// Answers with `result` once everything below `until` is passed.
+    /// Registers a request that completes with `result` once `until` is reached.
     pub(crate) fn wait(&mut self, until: Offset, result: AppendResult, reply: Reply) {
-        // Those whose time was up leave when the offset is passed; while it is not, their number stays
-        // within twice that of the living, at a cost that is constant on average.
+        // Requests that timed out are removed when their offset is reached. Until then, pruning keeps the total within
+        // twice the number of live requests, at constant amortized cost.
         if self.waiting.len() >= self.prune_at.max(PRUNE_MIN) {
             self.waiting.retain(|_, (_, reply)| !reply.is_closed());
             self.prune_at = self.waiting.len() * 2;
@@ -64,7 +64,7 @@ impl Waiters {
         self.next += 1;
     }
 
-    /// Takes out everybody whose offset is at most `reached`.
+    /// Completes every request whose offset is at most `reached`.
     pub(crate) fn release(&mut self, reached: Offset, due: &mut Vec<Due>) {
         while let Some(entry) = self.waiting.first_entry() {
             if entry.key().0 > reached {
@@ -75,7 +75,7 @@ impl Waiters {
         }
     }
 
-    /// Takes out everybody.
+    /// Fails every waiting request with `why`.
     pub(crate) fn refuse_all(&mut self, why: AppendRefused, due: &mut Vec<Due>) {
         for (_, (_, reply)) in std::mem::take(&mut self.waiting) {
             due.push(Due::new(reply, Err(why)));

@@ -1,4 +1,5 @@
-//! Log directories as replicas see them: which failed, where each replica lies, what they hold.
+//! Log directories from the replicas' point of view: which have failed, which one holds each replica, and what they
+//! contain.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,19 +12,19 @@ use tokio::sync::watch;
 use super::{Hosted, ReplicaManager};
 use crate::{AssignError, DirectoryChannel, ReadRefused};
 
-/// Between two attempts to tell the controller where a replica lies.
+/// The delay between attempts to report a replica's log directory to the controller.
 const TELL_AGAIN: Duration = Duration::from_millis(500);
 
-/// A configured log directory and what lies in it.
+/// A configured log directory and its logs.
 #[derive(Debug)]
 pub struct LogDirectory {
     /// The absolute path.
     pub path: PathBuf,
-    /// Its file system, or why the directory is offline.
+    /// The space on its file system, or the reason why the directory is offline.
     pub space: Result<DirectorySpace, String>,
-    /// What there is to say where it has no room for clients' records.
+    /// Details of the full disk, if the directory has no space for produced records.
     pub full: Option<FullDisk>,
-    /// The logs in it; none where it is offline.
+    /// The logs in the directory. Empty if it is offline.
     pub logs: Vec<LogInDirectory>,
 }
 
@@ -34,40 +35,41 @@ pub struct LogInDirectory {
     pub partition: TopicPartition,
     /// The topic's name.
     pub topic: TopicName,
-    /// Bytes of batches.
+    /// The total size of the log's batches.
     pub size_bytes: u64,
-    /// The first offset that is kept.
+    /// The log start offset.
     pub log_start: Offset,
-    /// The offset after its last record.
+    /// The log end offset.
     pub log_end: Offset,
-    /// The leader epoch of its last record; `None`: it has none.
+    /// The leader epoch of the last record, or `None` if the log is empty.
     pub last_epoch: Option<LeaderEpoch>,
-    /// By how many offsets the log's end is behind the high watermark; that of a future log behind the
-    /// current one.
+    /// How far the log end offset lags the high watermark. For a future log, how far it lags the current log.
     pub offset_lag: i64,
-    /// It is to take the place of the log in another directory.
+    /// Whether this is a future log, which will replace the log in another directory.
     pub is_future: bool,
 }
 
 impl ReplicaManager {
-    /// Names the way to the controller for where replicas lie; once, before the first image is applied.
+    /// Sets the channel for reporting log directories to the controller. Call it once, before the first image is
+    /// applied.
     pub fn set_directory_channel(&self, channel: Arc<dyn DirectoryChannel>) {
         let first = self.shared.set_directory_channel(channel);
         debug_assert!(first, "the channel is named once");
     }
 
-    /// Changes whenever a replica or a log directory fails, or a log directory has room for more or for less.
+    /// Returns a receiver that changes when a replica or a log directory fails, or when a log directory becomes full or
+    /// has space again.
     pub fn failures(&self) -> watch::Receiver<u64> {
         self.shared.failures.subscribe()
     }
 
-    /// Log directories that went offline since the start: the controller takes their replicas out of ISR
-    /// and leadership.
+    /// Returns the log directories that have gone offline since startup. The controller removes their replicas from the
+    /// ISR and from leadership.
     pub fn offline_directories(&self) -> Vec<DirectoryId> {
         self.shared.logs.offline_directories()
     }
 
-    /// Whether no log directory is left.
+    /// Whether all log directories are offline.
     pub fn has_no_directory(&self) -> bool {
         self.shared.logs.all_offline()
     }
@@ -110,13 +112,14 @@ impl ReplicaManager {
         (goal.get() - log.log_end_offset.get()).max(0)
     }
 
-    /// Log directories whose disks have no room for clients' records: the controller has others lead and acknowledge in
-    /// place of the replicas there, where there are enough.
+    /// Returns the log directories that have no space for produced records. The controller moves leadership and ISR
+    /// membership away from their replicas if enough other replicas exist.
     pub fn full_directories(&self) -> Vec<DirectoryId> {
         self.shared.logs.full_directories()
     }
 
-    /// Takes the replicas offline whose log directory is, and has leaders told whose followers have room again, or none.
+    /// Takes the replicas in offline log directories offline. The other followers report to their leaders whether they
+    /// have disk space.
     pub(super) fn hear_of_directories(&self) {
         for partition in self.partitions() {
             if partition.log().has_failed() {
@@ -125,18 +128,19 @@ impl ReplicaManager {
                 partition.room_changed();
             }
         }
-        // Also where no replica lay in it: the controller must place none there.
+        // Notify even if the directory held no replica, so that the controller places none there.
         self.shared.failures.send_modify(|count| *count += 1);
     }
 
-    /// Whether the replica's directory can be used, or it has none yet.
+    /// Whether the replica's log directory is online, or the replica has no directory yet.
     pub(super) fn is_directory_online(&self, tp: TopicPartition) -> bool {
         let logs = &self.shared.logs;
         logs.directory_of(tp)
             .is_none_or(|directory| logs.online_directories().contains(&directory))
     }
 
-    /// Tells the controller, until it knows, that the replica lies elsewhere than the metadata says.
+    /// Reports to the controller that the replica is in a different log directory than the metadata says. Retries until
+    /// the controller responds.
     pub(super) fn tell_directory(&self, tp: TopicPartition) {
         let Some(channel) = self.shared.directory_channel() else {
             return;
@@ -147,7 +151,8 @@ impl ReplicaManager {
         tracing::info!(%tp, "the replica does not lie where the metadata has it: telling the controller");
         let (manager, stop) = (self.me.clone(), self.stop.clone());
         self.shared.runtime.spawn(async move {
-            // Looked up each time: no swap begins while this goes on, but one may have ended just before.
+            // Look the directory up for each attempt. No log swap starts during this task, but one may have just
+            // finished.
             let lies_in = || manager.upgrade()?.shared.logs.directory_of(tp);
             while let Some(directory) = lies_in()
                 && let Err(AssignError::Unknown) = channel.assign(tp, directory).await

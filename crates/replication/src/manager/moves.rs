@@ -1,7 +1,7 @@
-//! Replicas on their way to another log directory (AlterReplicaLogDirs, KIP-113).
+//! Moves of replicas between log directories (AlterReplicaLogDirs, KIP-113).
 //!
-//! One task a move ([`task`]), which others may call back. As many are at work at once as there are directories,
-//! at a rate that they share.
+//! Each move has its own task ([`task`]), which can be cancelled. At most as many moves copy at once as there are log
+//! directories, and they share one rate limit.
 
 mod task;
 
@@ -22,18 +22,18 @@ use super::{Hosted, ReplicaManager};
 use crate::{Partition, throttles::bytes_per_second};
 use task::Move;
 
-/// How long others wait for a replica that a move holds.
+/// How long reconciliation waits for a replica that a move has paused.
 const HELD_MAX: Duration = Duration::from_millis(500);
 
-/// The moves of a broker.
+/// The log directory moves on one broker.
 #[derive(Debug)]
 pub(super) struct Moves {
-    /// One wish at a time is looked at.
+    /// Serializes AlterReplicaLogDirs requests.
     altering: tokio::sync::Mutex<()>,
     running: Mutex<HashMap<TopicPartition, Running>>,
-    /// As many at once as there are directories: Kafka's default.
+    /// Limits the concurrent moves to the number of log directories, which is Kafka's default.
     turns: Arc<Semaphore>,
-    /// What all of them copy, at their common rate.
+    /// The rate limit that all moves share.
     throttle: Throttle,
 }
 
@@ -43,15 +43,15 @@ struct Running {
     task: JoinHandle<()>,
 }
 
-/// Between a move's task and those who want it to end.
+/// The signals between a move's task and the code that stops it.
 #[derive(Clone, Debug, Default)]
 struct Signals {
-    /// It is called back: it ends at the next place where that leaves one directory with everything, and the
-    /// metadata naming it.
+    /// Cancels the move. The task stops at the next point at which one directory has all records and the metadata names
+    /// that directory.
     cancel: CancellationToken,
-    /// Nobody needs what the replica has, so it ends without the controller's word too.
+    /// The replica's data is no longer needed, so the task stops without waiting for the controller's response.
     abandon: CancellationToken,
-    /// It has ended.
+    /// Set when the task has ended.
     ended: CancellationToken,
 }
 
@@ -65,25 +65,26 @@ impl Moves {
         }
     }
 
-    /// Bytes a second that moves may copy from now on, all of them together.
+    /// Sets the combined rate limit of all moves, in bytes per second.
     pub(super) fn set_rate(&self, rate: u64) {
         self.throttle.set_rate(bytes_per_second(rate));
     }
 
-    /// Notes that so many bytes were copied.
+    /// Counts copied bytes against the rate limit.
     fn copied(&self, bytes: u64) {
         self.throttle.take(bytes, Instant::now().into_std());
     }
 }
 
 impl ReplicaManager {
-    /// Moves this broker's replica of a partition to the log directory at an absolute path. Where it goes
-    /// elsewhere already it goes there instead; where it lies there already a move away from it ends.
-    /// `REQUEST_TIMED_OUT` where the move that goes on still has not ended at `until`: it may be waiting for
-    /// the controller's word.
+    /// Moves this broker's replica of a partition to the log directory at the absolute path `path`. A move to another
+    /// directory is redirected. If the replica is already in `path`, a move away from it is cancelled. Returns
+    /// `REQUEST_TIMED_OUT` if the earlier move has not stopped by `until`, which can happen while it waits for the
+    /// controller.
     ///
-    /// Returns once the move has begun: DescribeLogDirs shows how far it is. For a replica that is not here
-    /// the wish is remembered until it is made, and the answer is `REPLICA_NOT_AVAILABLE`, as in Kafka.
+    /// Returns as soon as the move has started. DescribeLogDirs shows its progress. If the replica is not on this
+    /// broker, the directory is remembered for when it is created, and the result is `REPLICA_NOT_AVAILABLE`, as in
+    /// Kafka.
     pub async fn alter_log_dir(
         &self,
         topic: &TopicName,
@@ -146,9 +147,9 @@ impl ReplicaManager {
             return Ok(());
         }
         if logs.future(tp).is_none() {
-            // One that has just arrived may not have said so yet.
+            // The task of a move that has just completed may still be running.
             end_move().await?;
-            // As Kafka: what is offline may hold a future log already.
+            // As in Kafka, reject the move, because an offline directory may already hold a future log.
             if logs.unusable_directories() > 0 {
                 return Err(ErrorCode::KafkaStorageError);
             }
@@ -163,7 +164,7 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// Runs what the metadata or an administrator wants of the disk.
+    /// Runs disk work that a metadata change or an admin request requires.
     async fn on_disk(
         &self,
         work: impl FnOnce(&LogManager) -> Result<(), storage::StorageError> + Send + 'static,
@@ -180,7 +181,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Goes on with the move of a replica that has a future log, unless that is being done.
+    /// Starts the move task of a replica that has a future log, unless the task is already running.
     pub(super) fn resume_move(&self, replica: &Arc<Partition>) {
         let tp = replica.tp();
         let mut running = self.moves.running.lock();
@@ -190,7 +191,7 @@ impl ReplicaManager {
         {
             return;
         }
-        // Only now: what a move that has ended meanwhile had before it is not the future any more.
+        // Look up the future log only now, because a move that has just ended may have made it the current log.
         let (Some((future, to)), Some(manager)) = (self.shared.logs.future(tp), self.me.upgrade()) else {
             return;
         };
@@ -213,8 +214,8 @@ impl ReplicaManager {
         running.insert(tp, Running { signals, task });
     }
 
-    /// Ends a move's task and waits for that. It may have been over just before. Who does not wait until the
-    /// end leaves it called back, and known.
+    /// Cancels a move's task, if it is still running, and waits for it to end. If this future is dropped early, the
+    /// task stays cancelled and registered.
     pub(super) async fn end_move(&self, tp: TopicPartition) {
         let signals = {
             let running = self.moves.running.lock();
@@ -241,8 +242,8 @@ impl ReplicaManager {
         }
     }
 
-    /// As [`ReplicaManager::end_move`], for a replica that goes: not even the controller's word is waited
-    /// for.
+    /// Like [`ReplicaManager::end_move`], for a replica that is being removed. The task does not wait for the
+    /// controller's response.
     pub(super) async fn abandon_move(&self, tp: TopicPartition) {
         if let Some(running) = self.moves.running.lock().get(&tp) {
             running.signals.abandon.cancel();
@@ -250,8 +251,9 @@ impl ReplicaManager {
         self.end_move(tp).await;
     }
 
-    /// Resolves when a replica on the move has been waited for long enough: it may be held until the
-    /// controller answers, and the others must not wait for that. Never for one that stays where it is.
+    /// Resolves when the caller should stop waiting for a replica that is being moved. The move may pause the replica
+    /// until the controller responds, and other replicas must not wait for that. It never resolves for a replica that
+    /// is not being moved.
     pub(super) async fn is_held_for_long(&self, tp: TopicPartition) {
         loop {
             tokio::time::sleep(HELD_MAX).await;
@@ -261,7 +263,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Ends every move's task; the next run goes on with them.
+    /// Stops all move tasks. The moves resume after the next start.
     pub(super) async fn end_all_moves(&self) {
         let all: Vec<TopicPartition> = self.moves.running.lock().keys().copied().collect();
         for tp in all {

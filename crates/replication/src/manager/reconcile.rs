@@ -1,8 +1,8 @@
-//! Brings the replicas in line with a cluster image: creates, deletes, gives roles and settings.
+//! Reconciles the replicas with a metadata image: creates and deletes them, and applies their roles and configuration.
 //!
-//! Only images that contain this process's registration count: an older one may name this broker as
-//! the leader of an epoch that another process started, and may not know topics whose logs are here.
-//! Replicas that an image does not assign to this broker are handled in `unassigned`.
+//! Only images that contain this process's registration are applied. An older image may name this broker as the leader
+//! of an epoch that another process started, and may lack topics whose logs are on disk. Replicas that an image does
+//! not assign to this broker are handled in `unassigned`.
 
 mod ahead;
 mod recovered;
@@ -29,31 +29,31 @@ use crate::{
     partition::{Copying, Standing},
 };
 
-/// Partitions that are worked on at the same time.
+/// The number of partitions that are reconciled concurrently.
 const CONCURRENCY: usize = 64;
 
-/// What has been applied so far.
+/// The broker epoch and lease under which the last image was applied.
 #[derive(Debug, Default)]
 pub(super) struct Applied {
-    /// Under which registration an image was last applied.
+    /// The broker epoch under which the last image was applied.
     epoch: Option<BrokerEpoch>,
-    /// And under which lease: one that ended on the way leaves replicas without the role they were told of.
+    /// The lease under which it was applied. If that lease ended midway, some replicas did not take their assigned
+    /// role.
     lease: Option<Lease>,
 }
 
 impl ReplicaManager {
-    /// Brings the replicas from `older` to `newer`, in which this broker is registered with
-    /// `my_epoch`; images without that registration are only looked at. Returns when every replica has
-    /// its role and settings, or, where it is held at the end of a move, gets them next. Slow where the disk
-    /// is.
+    /// Reconciles the replicas from image `older` to image `newer`, in which this broker is registered with `my_epoch`.
+    /// An image without that registration is only stored. Returns when every replica has its role and configuration, or
+    /// has them queued because a log directory move has paused it. A slow disk makes this slow.
     ///
-    /// The broker may give up its leaderships before it has returned ([`ReplicaManager::resign_all`]). Nothing
-    /// leads by this image from then on.
+    /// The broker may resign its leaderships before this returns ([`ReplicaManager::resign_all`]). From then on, this
+    /// image makes no replica a leader.
     pub async fn apply_image(&self, older: &ClusterImage, newer: Arc<ClusterImage>, my_epoch: BrokerEpoch) {
         self.apply_image_under(self.lease(), older, newer, my_epoch).await;
     }
 
-    /// As [`ReplicaManager::apply_image`], for an image that has waited since it was taken under `lease`.
+    /// Like [`ReplicaManager::apply_image`], for an image that was received earlier, under `lease`.
     pub async fn apply_image_under(
         &self,
         lease: Lease,
@@ -93,7 +93,7 @@ impl ReplicaManager {
         let affected = if (applied.epoch, applied.lease) == (Some(my_epoch), Some(lease)) {
             self.affected(&ImageDelta::between(older, &newer), &newer)
         } else {
-            // A new registration or lease: everything is looked at.
+            // The registration or the lease is new, so reconcile every partition.
             let wanted = newer.partitions_by_broker.get(&me);
             let hosted: Vec<TopicPartition> = self.partitions.read().keys().copied().collect();
             wanted.into_iter().flatten().copied().chain(hosted).collect()
@@ -104,7 +104,7 @@ impl ReplicaManager {
         let (wanted, unwanted): (Vec<_>, Vec<_>) = affected
             .into_iter()
             .partition(|&tp| self.wanted(&newer, tp).is_some());
-        // Deletions first: a topic created again takes the directory names of the one before.
+        // Delete first, because a recreated topic reuses the directory names of its predecessor.
         self.for_each(unwanted, |tp| self.stop_replica(tp, &newer)).await;
         if first {
             self.release_unassigned_logs(&newer).await;
@@ -113,7 +113,7 @@ impl ReplicaManager {
         self.bring_all_in_line(&wanted, &newer, my_epoch, lease).await;
     }
 
-    /// [`ReplicaManager::bring_in_line`] for each, with each topic's settings looked up once.
+    /// Calls [`ReplicaManager::bring_in_line`] for each partition, and resolves each topic's configuration only once.
     async fn bring_all_in_line(
         &self,
         partitions: &[TopicPartition],
@@ -139,7 +139,7 @@ impl ReplicaManager {
                 self.for_each(batch.to_vec(), bring_in_line).await;
             }
         };
-        // Known replicas do not wait for this image's new directories; the next image does.
+        // Existing replicas do not wait for this image's new directories, but the next image does.
         tokio::join!(self.for_each(known, bring_in_line), create);
     }
 
@@ -155,7 +155,7 @@ impl ReplicaManager {
             .await;
     }
 
-    /// Topic and record of a partition that names this broker as a replica.
+    /// Returns the partition's topic and registration if this broker is one of its replicas.
     pub(super) fn wanted<'a>(
         &self,
         image: &'a ClusterImage,
@@ -169,7 +169,7 @@ impl ReplicaManager {
             .then_some((topic, record))
     }
 
-    /// The partitions that a difference between images touches here.
+    /// Returns the partitions on this broker that a metadata delta affects.
     fn affected(&self, delta: &ImageDelta, newer: &ClusterImage) -> BTreeSet<TopicPartition> {
         let me = self.shared.broker;
         let settings_of_all = delta.changed_configs.iter().any(|resource| match resource {
@@ -200,7 +200,7 @@ impl ReplicaManager {
         affected
     }
 
-    /// Gives a replica its log, settings and role.
+    /// Opens a replica's log if needed, and applies its configuration and role.
     async fn bring_in_line(
         &self,
         tp: TopicPartition,
@@ -217,7 +217,7 @@ impl ReplicaManager {
             .unwrap_or(DirectoryId::ZERO);
         let hosted = self.partitions.read().get(&tp).cloned();
         let partition = match hosted {
-            // Nothing is built anew while the directory may come back with all that is in it.
+            // Do not rebuild the replica while it is still needed, or while its directory may come back with its data.
             Some(Hosted::Online(partition))
                 if partition.is_failed()
                     && !(is_expendable(record, self.shared.broker) && self.is_directory_online(tp)) =>
@@ -247,8 +247,8 @@ impl ReplicaManager {
         {
             self.tell_directory(tp);
             if !assigned.is_zero() && partition.is_unassigned() {
-                // No role before the controller knows where the replica lies: were that directory lost, it
-                // would count on a replica that is gone.
+                // Take no role until the controller knows the replica's directory. If that directory were lost, the
+                // controller would rely on a replica that no longer exists.
                 return;
             }
         }
@@ -267,7 +267,7 @@ impl ReplicaManager {
         };
         self.resume_move(&partition);
         tokio::select! {
-            // Queued for the log before the other is looked at, and there it stays.
+            // Poll `apply` first, so that it is queued on the strand. It stays queued if the other branch wins.
             biased;
             taken = partition.apply(standing) => if let Err(busy) = taken {
                 tracing::error!(topic = %topic.name, partition = %tp.partition, %busy, "role not taken");
@@ -278,8 +278,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Opens or creates the log. A damaged one is put aside, as evidence, and built anew from the
-    /// leader once nobody counts on it any more.
+    /// Opens or creates the log. A damaged log is renamed and kept for inspection. It is rebuilt from the leader once
+    /// the replica is in neither the ISR nor the ELR.
     async fn open(
         &self,
         tp: TopicPartition,
@@ -309,8 +309,8 @@ impl ReplicaManager {
                 logs.mark_damaged(tp)?;
             }
             if expendable && logs.directory_of(tp).is_none() {
-                // A future log alone may be the replica, whole, or not even half of it, where its current log
-                // went with its disk. Nobody counts on it: the leader's is surely whole.
+                // If the current log was lost with its disk, the remaining future log may or may not be complete. This
+                // replica is not needed and the leader's log is complete, so discard it.
                 logs.cancel_move(tp)?;
             }
             let log = match logs.create(tp, &name, home, config.clone()) {
@@ -342,17 +342,17 @@ impl ReplicaManager {
     }
 }
 
-/// Whether nobody counts on this broker's replica: another leads, and this one is neither in sync nor eligible.
-/// Whoever is in the ELR may be elected as soon as the leader dies (KIP-966): built anew, and empty still, it would
-/// take every acknowledged record with it. The controller strikes out a replica that is reported as failed; then
-/// it may begin anew.
+/// Whether this broker's replica may be discarded: another broker leads, and the replica is in neither the ISR nor the
+/// ELR. An ELR member can be elected as soon as the leader dies (KIP-966). If it were being rebuilt and still empty,
+/// every acknowledged record would be lost. The controller removes a replica that is reported as failed from both sets,
+/// and the replica can then be rebuilt.
 fn is_expendable(record: &PartitionRegistration, broker: BrokerId) -> bool {
     record.leader.is_some_and(|leader| leader != broker)
         && !record.isr.contains(&broker)
         && !record.elr.contains(&broker)
 }
 
-/// The storage part of a topic's settings.
+/// Converts a topic's settings into its log configuration.
 fn log_config(settings: &TopicSettings) -> LogConfig {
     LogConfig {
         segment_bytes: settings.segment_bytes,
@@ -376,7 +376,7 @@ fn log_config(settings: &TopicSettings) -> LogConfig {
     }
 }
 
-/// What compaction may use on this broker.
+/// Converts the broker's log cleaner settings into the cleaner's configuration.
 fn cleaner_config(settings: CleanerSettings) -> CleanerConfig {
     CleanerConfig {
         enabled: settings.enabled,

@@ -11,8 +11,9 @@ use super::{Hosted, ReplicaManager};
 use crate::replica_removal::{CopyDecision, LocalCopy, decide_copy};
 
 impl ReplicaManager {
-    /// Names the replicas that an earlier state of the current metadata log assigned to this broker, with the log directory
-    /// that recorded it. Call it before the first image: other logs that are found at the start count as strays.
+    /// Sets the replicas that an earlier state of the current metadata log assigned to this broker, each with the log
+    /// directory that recorded it. Call it before the first image. Other logs that are found at startup count as
+    /// strays.
     pub fn set_earlier_assignment(&self, replicas: HashSet<(DirectoryId, TopicPartition)>) {
         *self.earlier_assignment.lock() = replicas;
     }

@@ -1,4 +1,5 @@
-//! What time brings: lagging followers, proposals to repeat, hints to note, gauges to set.
+//! Periodic work: removing lagging followers from the ISR, retrying ISR proposals, saving high watermarks and updating
+//! gauges.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -13,19 +14,19 @@ use tokio_util::sync::CancellationToken;
 use super::{Hosted, ReplicaManager};
 use crate::{metric_names, partition::ReplicaCounts, sweep::TICK};
 
-/// High watermarks are noted every so many ticks.
+/// The number of ticks between two saves of the high watermarks.
 const TICKS_PER_NOTE: u32 = 10;
 
-/// The ticks in which each replica has its turn once.
+/// A series of ticks in which each replica is processed once.
 #[derive(Debug, Default)]
 struct Round {
     waiting: Vec<TopicPartition>,
-    /// How many of them a tick takes.
+    /// The number of replicas that one tick processes.
     share: usize,
 }
 
-/// Ticks the manager's replicas until it is gone or told to stop. Those in a log directory that fails are
-/// taken offline at once.
+/// Ticks the manager's replicas until the manager is dropped or stopped. When a log directory fails, its replicas are
+/// taken offline immediately.
 pub(super) async fn keep_up(
     manager: Weak<ReplicaManager>,
     directory_changed: Arc<Notify>,
@@ -69,7 +70,7 @@ impl ReplicaManager {
         self.partition(tp).ok()?.cleanup_bounds()
     }
 
-    /// Ticks those who asked for it, and a share of those who have not had their turn in this round.
+    /// Ticks the replicas that have a retry pending, and a share of those that this round has not processed yet.
     fn tick(&self, round: &mut Round) {
         if round.waiting.is_empty() {
             round.waiting.extend(self.partitions.read().keys());
@@ -103,7 +104,7 @@ impl ReplicaManager {
         metrics::gauge!(metric_names::OFFLINE_REPLICAS).set(counts.offline as f64);
     }
 
-    /// High watermarks that differ from what was last noted.
+    /// Returns the high watermarks that have changed since they were last saved.
     pub(super) fn hint_changes(&self) -> Vec<(TopicPartition, Offset)> {
         let partitions = self.partitions.read();
         let changed = partitions.iter().filter_map(|(&tp, hosted)| match hosted {
@@ -113,7 +114,7 @@ impl ReplicaManager {
         changed.collect()
     }
 
-    /// Notes what has changed, on a disk thread; a store that is still busy is left alone.
+    /// Saves the changed high watermarks on a disk thread. Does nothing if the previous save is still running.
     fn note_high_watermarks(self: &Arc<Self>) {
         if self.hints.is_none() || self.noting.swap(true, Ordering::AcqRel) {
             return;
@@ -133,7 +134,7 @@ impl ReplicaManager {
     }
 }
 
-/// Writes hints. Their loss costs a restarted broker a little time, so errors are only told.
+/// Writes high-watermark hints. Losing them only delays a restarted broker slightly, so errors are only logged.
 pub(super) fn note_hints(store: Option<&HintStore>, changes: Vec<(TopicPartition, Offset)>, flush: bool) {
     let Some(store) = store else {
         return;

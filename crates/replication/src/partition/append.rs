@@ -1,4 +1,5 @@
-//! Produce, in two phases: the order of calls is the order of appends, and waiting overlaps.
+//! The produce path. It has two phases: appends are queued in call order, and the waits for their acknowledgements
+//! overlap.
 
 use std::sync::Arc;
 
@@ -17,10 +18,10 @@ use crate::{
     waiters::{AppendResult, Due, Reply},
 };
 
-/// When records count as written.
+/// The acknowledgement level of a produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// `acks=0`: nobody waits.
+    /// `acks=0`: the producer does not wait.
     None,
     /// `acks=1`: durable at the leader.
     Leader,
@@ -28,20 +29,20 @@ pub enum Acks {
     All,
 }
 
-/// Records to append.
+/// A request to append produced records.
 #[derive(Clone, Debug)]
 pub struct ProduceAppend {
-    /// Whole batches, validated as the topic asks for.
+    /// Complete batches, already validated against the topic's configuration.
     pub batches: Bytes,
-    /// When they count as written.
+    /// The acknowledgement level.
     pub acks: Acks,
-    /// The leader epoch that the caller expects, where it does.
+    /// The leader epoch that the caller expects, if any.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The timestamp to stamp on them (ms since 1970), with LogAppendTime.
+    /// The timestamp to set on the records (ms since 1970) if the topic uses LogAppendTime.
     pub log_append_time: Option<i64>,
 }
 
-/// An append under way.
+/// A handle for waiting on a queued append.
 #[derive(Debug)]
 pub struct AppendTicket {
     appended: oneshot::Receiver<Result<AppendResult, AppendRefused>>,
@@ -50,19 +51,19 @@ pub struct AppendTicket {
 }
 
 impl AppendTicket {
-    /// Why the append was not even queued. Who waits is told the same.
+    /// Returns the error if the append was rejected before it was queued. The waiting methods return the same error.
     pub fn not_queued(&self) -> Option<AppendRefused> {
         self.not_queued
     }
 
-    /// Waits until the records are in the leader's log, which says nothing about their durability.
-    /// Resolves once; for `acks=0`, and whoever needs the offsets early.
+    /// Waits until the records are in the leader's log, where they may not be durable yet. It may be awaited only once.
+    /// It is for `acks=0` and for callers that need the offsets early.
     pub async fn appended(&mut self) -> Result<AppendResult, AppendRefused> {
-        // The job was dropped with its queue: the disk threads have ended.
+        // The job was dropped with its queue, because the disk threads have stopped.
         (&mut self.appended).await.unwrap_or(Err(AppendRefused::Busy))
     }
 
-    /// Waits until the records count as written, at most until `deadline`.
+    /// Waits until the requested acknowledgement level is reached, or until `deadline`.
     pub async fn committed(self, deadline: Instant) -> Result<AppendResult, AppendRefused> {
         match tokio::time::timeout_at(deadline, self.done).await {
             Ok(Ok(answer)) => answer,
@@ -71,7 +72,7 @@ impl AppendTicket {
     }
 }
 
-/// The other end of a ticket.
+/// The sending side of an [`AppendTicket`].
 struct Stub {
     appended: Reply,
     done: Reply,
@@ -84,7 +85,7 @@ impl Stub {
     }
 }
 
-/// Whether the request may be appended now, and in which epoch.
+/// Checks that a request may be appended now, and returns the leader epoch.
 fn admit(
     state: &PartitionState,
     acks: Acks,
@@ -98,21 +99,20 @@ fn admit(
 }
 
 impl Partition {
-    /// Whether an append would be admitted now. To be asked before the records are judged, as Kafka does:
-    /// a producer whose earlier batch was told to come again must not be told of a later batch that it is
-    /// refused for good. It would begin a new epoch, in which the earlier batch is no longer known as the
-    /// duplicate that it may be.
+    /// Checks that an append would be admitted now. Call it before validating the records, as Kafka does. A producer
+    /// that got a retriable error for an earlier batch must not get a fatal error for a later one. It would bump its
+    /// epoch, and the retry of the earlier batch would no longer be recognized as a duplicate.
     pub fn check_produce(&self, acks: Acks) -> Result<(), AppendRefused> {
         admit(&self.core.lock().state, acks, None).map(|_| ())
     }
 
-    /// Queues an append and returns at once. Appends are made in the order of these calls. Transactional batches
-    /// are taken only where their transaction is open here: see [`Partition::append_from`].
+    /// Queues an append and returns immediately. Appends run in call order. A transactional batch is accepted only if
+    /// its transaction is open in this partition. See [`Partition::append_from`].
     pub fn append(&self, request: ProduceAppend) -> AppendTicket {
         self.append_from(Origin::Client(Permit::Inside), request)
     }
 
-    /// As [`Partition::append`], of batches that are judged by who sends them.
+    /// Like [`Partition::append`], but `origin` says who sends the batches and thereby how they are validated.
     pub fn append_from(&self, origin: Origin, request: ProduceAppend) -> AppendTicket {
         let (appended_reply, appended) = oneshot::channel();
         let (done_reply, done) = oneshot::channel();
@@ -120,7 +120,7 @@ impl Partition {
             appended: appended_reply,
             done: done_reply,
         };
-        // Refused early where it is sure; the strand looks again.
+        // Reject early if possible. The strand checks again.
         let admitted = admit(&self.core.lock().state, request.acks, request.leader_epoch);
         let refused = match admitted {
             Err(why) => Some((stub, why)),
@@ -131,7 +131,7 @@ impl Partition {
                     let stub = filled.lock().take()?;
                     let mut after = After::default();
                     partition.append_now(origin, request, stub, &mut after);
-                    // Followers hear of the records before this disk is waited for.
+                    // Notify the followers of the records before waiting for the local flush.
                     let flush = std::mem::take(&mut after.flush);
                     partition.carry_out(after);
                     flush.then(|| -> Epilogue { Box::new(move |blocking| partition.flush(blocking)) })
@@ -151,7 +151,7 @@ impl Partition {
         }
     }
 
-    /// On the strand.
+    /// Appends the records. Runs on the strand.
     fn append_now(&self, origin: Origin, request: ProduceAppend, stub: Stub, after: &mut After) {
         let admitted = admit(&self.core.lock().state, request.acks, request.leader_epoch);
         let epoch = match admitted {
@@ -159,7 +159,7 @@ impl Partition {
             Err(why) => return stub.refuse(why),
         };
         let acks = request.acks;
-        // A shared slice of the request. With another timestamp on it, it is not what the log has.
+        // Keep a shared slice of the request for the tail cache. With LogAppendTime, the log stores different bytes.
         let batches = request.log_append_time.is_none().then(|| request.batches.clone());
         let appended = self.log.load().append_as_leader(LeaderAppend {
             batches: request.batches,
@@ -195,7 +195,7 @@ impl Partition {
             let mut core = self.core.lock();
             core.refresh(&self.log.load(), after);
             after.due.push(Due::new(stub.appended, Ok(result)));
-            // This broker may have given up its leaderships while the disk was busy.
+            // The broker may have resigned its leaderships during the write.
             match core.state.check_append(Some(epoch)) {
                 Err(why) => after.due.push(Due::new(stub.done, Err(why.into()))),
                 Ok(_) => {
@@ -214,7 +214,7 @@ impl Partition {
         }
     }
 
-    /// Whether this replica leads others.
+    /// Whether this replica is the leader and has followers.
     fn has_followers(&self) -> bool {
         let core = self.core.lock();
         core.state
@@ -253,8 +253,8 @@ fn transaction_refused(error: &TransactionError) -> AppendRefused {
 }
 
 impl super::Core {
-    /// An `acks=all` producer waits, unless its answer is known: a duplicate may be committed already,
-    /// and where the ISR has become too small nobody can say when that ends.
+    /// Makes an `acks=all` request wait for the high watermark, unless the response is already known. A duplicate may
+    /// be committed already. If the ISR is below the minimum, the wait could be unbounded, so the request fails.
     fn wait_committed(&mut self, until: Offset, result: AppendResult, reply: Reply, after: &mut After) {
         if until <= self.state.high_watermark() {
             after.due.push(Due::new(reply, Ok(result)));

@@ -40,7 +40,7 @@ impl Partition {
         Some(bounds)
     }
 
-    /// A follower's report of its compaction, before the fetch that comes with it.
+    /// Handles a follower's compaction report. Call it before the fetch that carries the report.
     pub fn on_follower_compaction(&self, from: BrokerId, epoch: LeaderEpoch, progress: CompactionProgress) {
         let mut after = After::default();
         self.core.lock().event(self, &mut after, |state, facts| {
@@ -49,7 +49,7 @@ impl Partition {
         self.carry_out(after);
     }
 
-    /// The bounds that the leader of `epoch` has sent.
+    /// Applies the removal bounds that the leader of `epoch` has sent.
     pub fn on_leader_removal_bounds(&self, epoch: LeaderEpoch, bounds: RemovalBounds) {
         let mut core = self.core.lock();
         if core.state.check_follows(epoch).is_ok() {
@@ -68,7 +68,7 @@ impl Partition {
         });
     }
 
-    /// On the strand.
+    /// Applies retention below `offset`. Runs on the strand.
     fn check_retention_now(&self, epoch: LeaderEpoch, offset: Offset) {
         let high_watermark = {
             let core = self.core.lock();

@@ -1,4 +1,4 @@
-//! How fast the partition is copied to replicas that are not in sync, and to this one while it is not.
+//! Replication throttling for one partition, both as the leader of out-of-sync replicas and as an out-of-sync follower.
 
 use std::time::Duration;
 
@@ -8,19 +8,19 @@ use protocol::BrokerId;
 use super::Partition;
 use crate::throttles::{CopyRate, WAIT_MAX};
 
-/// What the metadata says about copies of the partition.
+/// The metadata that decides which throttles apply to a partition.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Copying {
-    /// Replicas that are new on their brokers.
+    /// The replicas that a reassignment is adding.
     pub(crate) adding: Vec<BrokerId>,
-    /// Whether the topic lists this broker's replica as one whose sending is throttled.
+    /// Whether the topic lists this broker's replica as throttled on the leader side.
     pub(crate) sending_is_listed: bool,
-    /// And as one whose receiving is.
+    /// Whether the topic lists this broker's replica as throttled on the follower side.
     pub(crate) receiving_is_listed: bool,
 }
 
 impl Copying {
-    /// Which rate the copy keeps to that `to` gets; `None`: none.
+    /// Returns the throttle that applies to replication to broker `to`, if any.
     fn rate(&self, end: CopyEnd, to: BrokerId) -> Option<CopyRate> {
         let is_listed = match end {
             CopyEnd::Leader => self.sending_is_listed,
@@ -35,7 +35,7 @@ impl Copying {
 }
 
 impl Partition {
-    /// The rate at which this leader sends to a follower, where it is outside the ISR.
+    /// Returns the throttle for sending to `follower`. Only followers outside the ISR are throttled.
     fn sending_rate(&self, follower: BrokerId) -> Option<CopyRate> {
         let core = self.core.lock();
         let leader = core.state.leader().ok()?;
@@ -45,7 +45,7 @@ impl Partition {
             .filter(|_| !is_in_sync)
     }
 
-    /// The rate at which this replica receives, where it is outside the ISR.
+    /// Returns the throttle for this replica's own fetching. It is throttled only while it is outside the ISR.
     fn receiving_rate(&self) -> Option<CopyRate> {
         let core = self.core.lock();
         core.copying
@@ -53,22 +53,22 @@ impl Partition {
             .filter(|_| !core.state.is_in_sync_follower())
     }
 
-    /// How long this leader sends no records to a follower that is catching up.
+    /// Returns how long this leader must wait before it sends more records to a follower that is catching up.
     pub(crate) fn sends_after(&self, follower: BrokerId) -> Duration {
         self.sending_rate(follower).map_or(Duration::ZERO, |rate| {
             self.shared.throttles.wait(CopyEnd::Leader, rate)
         })
     }
 
-    /// Records were read to be sent to a follower that is catching up.
+    /// Counts bytes that were read for a follower that is catching up against the throttle.
     pub(crate) fn sent(&self, follower: BrokerId, bytes: u64) {
         if let Some(rate) = self.sending_rate(follower) {
             self.shared.throttles.copied(CopyEnd::Leader, rate, bytes);
         }
     }
 
-    /// How long this replica takes no records while it is catching up. Nobody waits for it, so it does not fill its disk
-    /// beyond the reserve.
+    /// Returns how long this replica must wait before it accepts more records while it is catching up. No producer
+    /// waits for an out-of-sync replica, so it also pauses instead of using the disk reserve.
     pub(crate) fn receives_after(&self) -> Duration {
         if self.log.load().full_disk().is_some() && !self.core.lock().state.is_in_sync_follower() {
             return WAIT_MAX;
@@ -78,7 +78,7 @@ impl Partition {
         })
     }
 
-    /// Records have come from the leader.
+    /// Counts bytes received from the leader against the throttle.
     pub(crate) fn received(&self, bytes: u64) {
         if bytes > 0
             && let Some(rate) = self.receiving_rate()

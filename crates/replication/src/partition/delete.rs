@@ -1,5 +1,5 @@
-//! DeleteRecords: at the leader first, then at every live replica. What only the leader has deleted comes back
-//! with the next leader.
+//! DeleteRecords. The leader deletes first and then waits for every live replica, because records that only the leader
+//! has deleted would reappear after a leader change.
 
 use protocol::Offset;
 use tokio::sync::oneshot;
@@ -8,7 +8,7 @@ use super::{After, Core, Partition};
 use crate::listeners::Interest;
 use crate::{Effects, Facts, ReadRefused, RoleError};
 
-/// Somebody who waits until every live replica's log starts at an offset or later.
+/// A DeleteRecords request that waits until every live replica's log start offset has reached `up_to`.
 #[derive(Debug)]
 pub(super) struct Deletion {
     up_to: Offset,
@@ -16,9 +16,9 @@ pub(super) struct Deletion {
 }
 
 impl Core {
-    /// Answers those whose records are gone everywhere by now.
+    /// Completes the requests whose records every live replica has deleted.
     pub(super) fn release_deletions(&mut self, facts: &Facts<'_>) {
-        // Those whose time was up do not wait any more.
+        // Drop the requests that have timed out.
         self.deletions.retain(|deletion| !deletion.reply.is_closed());
         if self.deletions.is_empty() {
             return;
@@ -33,23 +33,23 @@ impl Core {
         answer(done, Ok(()));
     }
 
-    /// The replica does not lead any more: what the others delete is not told to it.
+    /// Fails all waiting requests. A replica that is no longer the leader does not learn the others' log start offsets.
     pub(super) fn abandon_deletions(&mut self, why: RoleError) {
         answer(std::mem::take(&mut self.deletions), Err(why));
     }
 }
 
-/// Sending wakes a task and runs nothing of it: it may be done under the core's lock.
+/// Completes the requests. Sending only wakes a task, so this is safe under the core's lock.
 fn answer(deletions: Vec<Deletion>, outcome: Result<(), RoleError>) {
     for deletion in deletions {
-        // Its time was up just now.
+        // The request may just have timed out.
         let _ = deletion.reply.send(outcome);
     }
 }
 
 impl Partition {
-    /// Deletes everything below `up_to` (`None`: below the high watermark) here, at the leader. Returns the
-    /// log's first offset afterwards; followers learn it at once. [`Partition::deleted_by_all`] waits for them.
+    /// Deletes the leader's records below `up_to`, or below the high watermark if it is `None`. Returns the new log
+    /// start offset, which is sent to the followers immediately. [`Partition::deleted_by_all`] waits for them.
     pub async fn delete_records(&self, up_to: Option<Offset>) -> Result<Offset, ReadRefused> {
         let partition = self.this();
         let deleted = self.strand.run(move || partition.delete_now(up_to)).await;
@@ -58,7 +58,7 @@ impl Partition {
         Ok(log_start)
     }
 
-    /// On the strand, where no change of role comes between the high watermark and what is deleted by it.
+    /// Runs on the strand, so that the role cannot change between reading the high watermark and deleting.
     fn delete_now(&self, up_to: Option<Offset>) -> Result<Offset, ReadRefused> {
         let high_watermark = self.core.lock().state.settled_high_watermark(None)?;
         let log = self.log.load();
@@ -78,8 +78,8 @@ impl Partition {
         Ok(log.log_start_offset())
     }
 
-    /// Waits until no live replica shows anything below `up_to` any more, so that whoever is elected next does
-    /// not either. For as long as that takes: the caller's time bounds it.
+    /// Waits until every live replica has deleted the records below `up_to`, so that no later leader serves them. The
+    /// caller must apply its own timeout.
     pub async fn deleted_by_all(&self, up_to: Offset) -> Result<(), ReadRefused> {
         let (reply, answer) = oneshot::channel();
         let mut after = After::default();
@@ -87,7 +87,7 @@ impl Partition {
             let mut core = self.core.lock();
             core.state.check_append(None)?;
             core.deletions.push(Deletion { up_to, reply });
-            // They may have deleted it already.
+            // The followers may have deleted the records already.
             core.event(self, &mut after, |_, _| Effects::default());
         }
         self.carry_out(after);

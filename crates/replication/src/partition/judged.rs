@@ -1,8 +1,8 @@
-//! Reads that wait for the disk, bound to the history by which they were allowed.
+//! Guards disk reads against a concurrent truncation.
 //!
-//! Whether a read may be answered is judged under the core's lock; the bytes come later, from another thread.
-//! A slow disk can take so long that the replica has become a follower meanwhile, was cut, and has another
-//! leader's records at the same offsets. What is read then is not what was judged.
+//! A read is validated under the core's lock, but its bytes are read later, on another thread. On a slow disk, the
+//! replica may in the meantime become a follower, truncate its log, and append another leader's records at the same
+//! offsets. The read would then return records other than those it was validated for.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use storage::{CachedRead, Log, ReadRequest};
 use super::Partition;
 use crate::disk::DiskBusy;
 
-/// The log as it was when something was judged by it.
+/// The log and its generation at the time when a read was validated.
 #[derive(Debug)]
 pub(super) struct Judged {
     log: Arc<Log>,
@@ -19,27 +19,27 @@ pub(super) struct Judged {
 }
 
 impl Judged {
-    /// A read of this history from the page cache; it sees to later cuts itself.
+    /// Starts a page cache read, unless the log has been truncated. The returned read detects later truncations itself.
     pub(super) fn cached_read(&self, request: ReadRequest) -> Option<CachedRead> {
         let read = self.log.cached_read(request)?;
         (self.log.generation() == self.generation).then_some(read)
     }
 }
 
-/// The log was cut after a read was allowed: only a follower's is, so the replica's role has changed too.
+/// The log was truncated after a read was validated. Only followers truncate, so the replica's role has changed too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CutSince;
 
 impl Partition {
-    /// To be taken under the core's lock, with the offsets that a read is judged by: what lies below them
-    /// stays the same until the log's next generation.
+    /// Returns a guard for a read. Take it under the core's lock, together with the offsets that validate the read. The
+    /// records below those offsets stay the same until the log's generation changes.
     pub(super) fn judged(&self) -> Judged {
         let log = self.log.load_full();
         let generation = log.generation();
         Judged { log, generation }
     }
 
-    /// Reads on a disk thread. The outcome counts only if it is of the history that was judged.
+    /// Runs a read on a disk thread. The result is discarded if the log was truncated after the guard was taken.
     pub(super) async fn read_judged<T: Send + 'static>(
         &self,
         judged: Judged,
@@ -48,7 +48,7 @@ impl Partition {
         let Judged { log, generation } = judged;
         let outcome = self.shared.reads.run(move || {
             let outcome = read(&log);
-            // Afterwards: a cut is counted before anything is appended in the place of what went.
+            // Check after the read. A truncation increments the generation before any record is replaced.
             if log.generation() == generation {
                 Ok(outcome)
             } else {
@@ -109,7 +109,7 @@ mod tests {
         batch.build_records(&[(None, Some(value))]).into()
     }
 
-    /// Broker 1's replica of a partition that broker 2 has too. One thread reads for it.
+    /// Broker 1's replica of a partition that is also on broker 2. It has one read thread.
     struct Replica {
         partition: Arc<Partition>,
         shared: Arc<Shared>,
@@ -161,7 +161,7 @@ mod tests {
             self.partition.apply(standing).await.expect("it is applied");
         }
 
-        /// Leads in epoch 0 and has two records, both committed, neither in memory.
+        /// Returns a leader in epoch 0 with two committed records, neither of which is in the tail cache.
         async fn leading() -> Self {
             let replica = Self::new();
             replica.elect(ME, 0).await;
@@ -191,7 +191,7 @@ mod tests {
             replica
         }
 
-        /// Broker 2 is elected without those records (nobody else was left), and writes others in their place.
+        /// Elects broker 2 uncleanly, without those records, and replicates other records in their place.
         async fn is_deposed_and_refilled(&self) {
             self.elect(TWO, 1).await;
             let following = self.partition.following().expect("it follows");

@@ -1,4 +1,4 @@
-//! The leader's side of replication: followers' fetches and what is sent to them.
+//! The leader's side of replication: handling followers' fetches and reading batches for them.
 
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
 use storage::ReadRequest;
@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Partition {
-    /// Where the replica stands as the leader.
+    /// Returns the leader's epoch and offsets, or an error if this replica is not the leader.
     pub fn leading(&self) -> Result<Leading, RoleError> {
         let core = self.core.lock();
         let leader_epoch = core.state.check_append(None)?;
@@ -24,7 +24,7 @@ impl Partition {
         })
     }
 
-    /// What a follower says of itself beside its position.
+    /// Handles the status that a follower reports in addition to its log position.
     pub fn on_follower_condition(&self, from: BrokerId, epoch: LeaderEpoch, condition: FollowerCondition) {
         let mut after = After::default();
         self.core.lock().event(self, &mut after, |state, facts| {
@@ -33,7 +33,7 @@ impl Partition {
         self.carry_out(after);
     }
 
-    /// A follower's fetch, which is also its acknowledgement.
+    /// Handles a follower's fetch, which is also its acknowledgement.
     pub fn on_follower_fetch(
         &self,
         from: BrokerId,
@@ -75,11 +75,11 @@ impl Partition {
         verdict
     }
 
-    /// Reads what follows `from` for a follower of this leader epoch: also what is not committed, and
-    /// not durable here, so that the disks of all replicas work at the same time.
+    /// Reads the batches from `from` on for a follower in this leader epoch. This includes records that are neither
+    /// committed nor durable on the leader, so that all replicas write to their disks in parallel.
     ///
-    /// Nothing is found where the log was cut while the disk was waited for: the replica follows another leader
-    /// by then, whose records are not this epoch's to send. That it leads no more is told by its change of role.
+    /// Returns no batches if the log was truncated during the read. The replica then follows another leader, whose
+    /// records must not be sent in this epoch. The role change itself tells the follower that the leadership has ended.
     pub async fn read_for_follower(
         &self,
         from: Offset,

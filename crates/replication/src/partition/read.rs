@@ -1,4 +1,4 @@
-//! What clients read: records, and positions in the log.
+//! Client reads: fetching records and looking up offsets.
 
 use bytes::Bytes;
 use protocol::{BrokerId, LeaderEpoch, Offset};
@@ -12,66 +12,65 @@ use super::{
 };
 use crate::{ReadRefused, RoleError};
 
-/// Which records a consumer may see.
+/// A consumer's isolation level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
     /// Up to the high watermark.
     ReadUncommitted,
-    /// Up to the last stable offset: what is committed, and decided where it belongs to a transaction. Records of
-    /// aborted transactions are among them, and told as such.
+    /// Up to the last stable offset, below which all records are committed and all transactions are complete. Records
+    /// of aborted transactions are included, and those transactions are listed in the response.
     ReadCommitted,
 }
 
-/// A client's read.
+/// A client's request to read records from one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchRead {
-    /// The first offset wanted.
+    /// The fetch offset.
     pub from: Offset,
-    /// Bytes to return at most.
+    /// The maximum number of bytes to return.
     pub max_bytes: usize,
-    /// Return a first batch that is larger than `max_bytes` all the same.
+    /// Whether to return the first batch even if it is larger than `max_bytes`.
     pub min_one_batch: bool,
-    /// Which records may be seen.
+    /// The isolation level.
     pub isolation: Isolation,
     /// The leader epoch that the client knows (KIP-320).
     pub current_leader_epoch: Option<LeaderEpoch>,
-    /// Epoch of the last record that the client has: a log that has diverged from it is told so.
+    /// The leader epoch of the client's last record. The response reports if the log has diverged from it.
     pub last_fetched_epoch: Option<LeaderEpoch>,
-    /// Whether a follower may answer (KIP-392).
+    /// Whether a follower may serve the read (KIP-392).
     pub from_follower_ok: bool,
 }
 
-/// Where an epoch ends.
+/// A leader epoch and its end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The largest epoch that is not above the asked one.
+    /// The largest epoch that does not exceed the requested one.
     pub epoch: LeaderEpoch,
     /// The offset after its last record.
     pub end_offset: Offset,
 }
 
-/// What a read found.
+/// The result of a client's read.
 #[derive(Clone, Debug)]
 pub struct FetchedRecords<R = Bytes> {
-    /// Whole batches; the first may begin before the wanted offset. Empty where there is nothing yet.
+    /// Complete batches, of which the first may start before the fetch offset. Empty if there are no records yet.
     pub records: R,
-    /// The high watermark as of the read; `None` while a new leader has not reached the start of its
-    /// epoch. What it remembers may lie before acknowledged records, and a client would take it for the
-    /// end of the partition.
+    /// The high watermark at the time of the read. It is `None` while a new leader's high watermark is below the start
+    /// of its epoch. That value may be below acknowledged records, and a client would mistake it for the end of the
+    /// partition.
     pub high_watermark: Option<Offset>,
-    /// The last stable offset as of the read; `None` as for the high watermark.
+    /// The last stable offset at the time of the read. It is `None` whenever the high watermark is.
     pub last_stable_offset: Option<Offset>,
-    /// With [`Isolation::ReadCommitted`], the aborted transactions that reach into the records, by their first
-    /// offsets.
+    /// With [`Isolation::ReadCommitted`], the aborted transactions that overlap the records, ordered by first offset.
     pub aborted: Vec<AbortedTransaction>,
-    /// The first offset that is kept.
+    /// The log start offset.
     pub log_start_offset: Offset,
-    /// Where the client's history and the log's part; there are no records then.
+    /// The point at which the client's history diverges from the log. If it is set, there are no records.
     pub diverging_epoch: Option<EpochEnd>,
 }
 
 impl<R> FetchedRecords<R> {
-    /// The same, with the records in another form.
+    /// Converts the records to another representation.
     pub fn map<T>(self, convert: impl FnOnce(R) -> T) -> FetchedRecords<T> {
         FetchedRecords {
             records: convert(self.records),
@@ -84,12 +83,12 @@ impl<R> FetchedRecords<R> {
     }
 }
 
-/// What the log is asked for, and the history that allows it.
+/// A validated read, with the guard that detects a truncation.
 struct AllowedRead {
     read: ReadRequest,
     isolation: Isolation,
     judged: Judged,
-    /// There is no other replica.
+    /// Whether this is the partition's only replica.
     sole: bool,
 }
 
@@ -100,7 +99,7 @@ impl From<CutSince> for ReadRefused {
 }
 
 impl Isolation {
-    /// Up to where records may be seen, with everything below `high_watermark` committed.
+    /// Returns the offset below which records are visible at this isolation level.
     fn end(self, log: &Log, high_watermark: Offset) -> Offset {
         match self {
             Self::ReadUncommitted => high_watermark,
@@ -110,8 +109,8 @@ impl Isolation {
 }
 
 impl Partition {
-    /// Reads records on a disk thread. Where nothing is there yet the answer is empty and comes without a
-    /// visit to the disk: [`Partition::subscribe_high_watermark`] tells when to ask again.
+    /// Reads records on a disk thread. If there are no records yet, it returns an empty result without disk I/O. Use
+    /// [`Partition::subscribe_high_watermark`] to learn when to retry.
     pub async fn read(&self, request: FetchRead) -> Result<FetchedRecords, ReadRefused> {
         let (mut found, allowed) = self.allow(request)?;
         if let Some(allowed) = allowed {
@@ -121,8 +120,8 @@ impl Partition {
         Ok(found)
     }
 
-    /// As [`Partition::read`], for consumers: what the page cache has needs no other thread, and so never waits behind cold
-    /// reads. Also returns the offset at which to go on.
+    /// Like [`Partition::read`], for consumers. Data in the page cache is read on the calling thread, so it never waits
+    /// behind cold reads. Also returns the next offset to fetch.
     pub async fn fetch(
         &self,
         request: FetchRead,
@@ -142,7 +141,7 @@ impl Partition {
         Ok((found, next))
     }
 
-    /// The answer without its records, and the read that gets them if there are any.
+    /// Validates a read. Returns the response without records and, if there are records, the read that gets them.
     fn allow(&self, request: FetchRead) -> Result<(FetchedRecords, Option<AllowedRead>), ReadRefused> {
         let core = self.core.lock();
         let judged = self.judged();
@@ -153,7 +152,8 @@ impl Partition {
             request.from_follower_ok,
             view,
         )?;
-        // A follower that knows less than its reader names no end: clients would take it for a truncation.
+        // A follower whose high watermark is below the fetch offset reports none, because clients would mistake it for
+        // a truncation.
         let settled = core.state.settled_high_watermark(None) != Err(ReadRefused::NotAvailable)
             && (request.from <= committed || core.state.leader().is_ok());
         let asked = request.last_fetched_epoch;
@@ -223,8 +223,8 @@ impl Partition {
         outcome.map_err(|error| self.read_refused(read.from, &error, sole))
     }
 
-    /// The in-sync followers from which a consumer could read on at an offset, each with how far it has the log. Only a
-    /// leader knows any.
+    /// Returns the in-sync followers that can serve a consumer at offset `from`, each with its durable offset. The list
+    /// is empty unless this replica is the leader.
     pub fn readable_followers(&self, from: Offset) -> Vec<(BrokerId, Offset)> {
         let core = self.core.lock();
         let Ok(leader) = core.state.leader() else {
@@ -238,9 +238,9 @@ impl Partition {
             .collect()
     }
 
-    /// Where a read can go on that a read from `from` found damaged, or gave nothing of: at the next batch
-    /// that is whole, or the log's end, as [`Log::behind_damage`] finds them. Only for a leader that is its partition's sole replica;
-    /// else the damage is another replica's to mend, and nothing may be passed over.
+    /// Returns the offset at which to resume after a read at `from` hit corrupt data or returned nothing. That is the
+    /// next intact batch or the log end offset, as found by [`Log::behind_damage`]. Only a leader that is the
+    /// partition's sole replica may skip data. Otherwise another replica can repair the damage.
     pub async fn behind_damage(&self, from: Offset) -> Result<Offset, ReadRefused> {
         let judged = {
             let core = self.core.lock();
@@ -255,15 +255,15 @@ impl Partition {
         }
     }
 
-    /// Where the log parts from a history whose last epoch is `asked` and that ends at `from`. Under the core's
-    /// lock, by which the answer belongs to the role that was looked at.
+    /// Returns where the log diverges from a history that has the last epoch `asked` and ends at `from`. Call it under
+    /// the core's lock, so that the result matches the role that was checked.
     fn diverges(&self, asked: LeaderEpoch, from: Offset) -> Option<EpochEnd> {
         let (epoch, end_offset) = self.log.load().end_offset_for_epoch(asked)?;
         (epoch < asked || end_offset < from).then_some(EpochEnd { epoch, end_offset })
     }
 
-    /// Sorts a failed read. Damaged bytes take the replica offline where another can rebuild it; a
-    /// sole replica stays, for what is whole.
+    /// Maps a storage error to a read error. Corruption takes the replica offline if another replica can rebuild it. A
+    /// sole replica stays online to serve its intact records.
     pub(super) fn read_refused(&self, from: Offset, error: &StorageError, sole: bool) -> ReadRefused {
         match error {
             StorageError::OffsetOutOfRange {
@@ -288,7 +288,7 @@ impl Partition {
         }
     }
 
-    /// The first offset that is kept, and the epoch of its record.
+    /// Returns the log start offset and the leader epoch of its record.
     pub fn earliest(&self, asked: Option<LeaderEpoch>) -> Result<(Offset, Option<LeaderEpoch>), ReadRefused> {
         let core = self.core.lock();
         core.state.check_append(asked)?;
@@ -297,8 +297,8 @@ impl Partition {
         Ok((start, log.epoch_at(start)))
     }
 
-    /// The end of what consumers may see, and the leader's epoch. Refused until a new leader has
-    /// reached the start of its epoch.
+    /// Returns the latest offset that is visible to consumers, and the leader epoch. Fails until a new leader's high
+    /// watermark has reached the start of its epoch.
     pub fn latest(
         &self,
         asked: Option<LeaderEpoch>,
@@ -322,7 +322,7 @@ impl Partition {
             .await
     }
 
-    /// The record with the largest timestamp (KIP-734), where consumers may see it.
+    /// Returns the record with the largest timestamp (KIP-734), if it is visible to consumers.
     pub async fn max_timestamp(
         &self,
         asked: Option<LeaderEpoch>,
@@ -351,7 +351,7 @@ impl Partition {
         }
     }
 
-    /// Where `epoch` ends in the leader's log (OffsetForLeaderEpoch); `None`: no such epoch is known.
+    /// Returns the end offset of `epoch` in the leader's log (OffsetForLeaderEpoch), or `None` if the epoch is unknown.
     pub fn end_offset_for_epoch(
         &self,
         epoch: LeaderEpoch,

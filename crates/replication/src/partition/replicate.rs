@@ -1,4 +1,4 @@
-//! The follower's side of replication: what a leader sent is appended, or the log is cut.
+//! The follower's side of replication: appending the leader's batches and truncating the log.
 
 use std::sync::atomic::Ordering;
 
@@ -11,7 +11,7 @@ use super::{After, Partition};
 use crate::{Following, PartitionState, Position, ReplicaError, disk::Blocking, metric_names};
 
 impl Partition {
-    /// Whom the replica follows and from where; `None` where it leads, or nobody does.
+    /// Returns the replica's leader and log position, or `None` if it is the leader or the partition has none.
     pub fn following(&self) -> Option<Following> {
         let core = self.core.lock();
         let (leader, leader_epoch) = core.state.following()?;
@@ -25,13 +25,12 @@ impl Partition {
         })
     }
 
-    /// Appends batches from the leader of `leader_epoch` that directly follow the log's end at
-    /// `previous`, and takes over its high watermark and log start. Without batches only these are
-    /// news, and nothing waits for the disk.
+    /// Appends batches from the leader of `leader_epoch` to a log that must end at `previous`, and applies the leader's
+    /// high watermark and log start offset. If there are no batches and the log start offset does not advance, no disk
+    /// work is needed.
     ///
-    /// Queued at once: the order of calls is the order of appends. Resolves when the batches are
-    /// written; that they have become durable is told to the listeners of
-    /// [`Partition::subscribe_append`].
+    /// The append is queued immediately, so appends run in call order. The future resolves when the batches are
+    /// written. Listeners of [`Partition::subscribe_append`] are notified when they are durable.
     pub fn append_replicated(
         &self,
         leader_epoch: LeaderEpoch,
@@ -42,28 +41,28 @@ impl Partition {
     ) -> impl Future<Output = Result<(), ReplicaError>> + Send + 'static + use<> {
         let (done, result) = oneshot::channel();
         if batches.is_empty() && log_start <= self.log.load().log_start_offset() {
-            // Nobody else holds the receiver yet.
+            // This cannot fail, because the receiver is still held here.
             let _ = done.send(self.hear_high_watermark(leader_epoch, high_watermark));
         } else {
             let partition = self.this();
-            // Where the queue is full the sender is dropped with the job.
+            // If the queue is full, the sender is dropped with the job.
             let _ = self.strand.submit(move || {
                 let mut after = After::default();
                 let mut appended =
                     partition.append_sent(leader_epoch, previous, batches, high_watermark, &mut after);
-                // A full disk gets room only by following the log start.
+                // A follower can free space on a full disk only by advancing its log start offset.
                 if matches!(appended, Ok(()) | Err(ReplicaError::Exhausted)) {
                     let followed = partition.follow_log_start(log_start);
                     appended = appended.and(followed);
                 }
                 Some(Box::new(move |blocking| {
-                    // First: the stream has nothing to tell its leader before, and wakes once for both.
+                    // Flush first. The stream has nothing to acknowledge before that, and is then woken only once.
                     if std::mem::take(&mut after.flush) {
                         let is_awaited = partition.log.load().config().syncs_before_ack();
                         partition.flush(if is_awaited { blocking } else { Blocking::Forbidden });
                     }
                     partition.carry_out(after);
-                    // A stream that has ended does not ask any more.
+                    // The stream may have ended.
                     let _ = done.send(appended);
                 }))
             });
@@ -84,7 +83,7 @@ impl Partition {
         Ok(())
     }
 
-    /// On the strand.
+    /// Appends the leader's batches. Runs on the strand.
     fn append_sent(
         &self,
         epoch: LeaderEpoch,
@@ -121,7 +120,7 @@ impl Partition {
                 Ok(()) => {}
                 Err(error) => core.room.refuses_writes |= lacks_room(error),
             }
-            // Also after an error: some of the batches may be in the log.
+            // Refresh after an error too, because some of the batches may be in the log.
             core.refresh(&self.log.load(), after);
             if core.state.check_follows(epoch).is_ok() {
                 core.event(self, after, |state, facts| {
@@ -132,8 +131,7 @@ impl Partition {
         appended.map_err(|error| self.replica_error(&error))
     }
 
-    /// The leader has deleted the beginning of its log: so does the follower, as far as what goes is
-    /// committed.
+    /// Advances the log start offset to the leader's, but not past this replica's high watermark.
     fn follow_log_start(&self, log_start: Offset) -> Result<(), ReplicaError> {
         let target = log_start.min(self.core.lock().state.high_watermark());
         let log = self.log();
@@ -150,7 +148,7 @@ impl Partition {
         Ok(())
     }
 
-    /// After a flush.
+    /// Evicts a follower's older records from the page cache. Called after a flush.
     pub(super) fn spare_page_cache(&self) {
         let follows = self.core.lock().state.following().is_some();
         if follows {
@@ -158,7 +156,8 @@ impl Partition {
         }
     }
 
-    /// Hardly anybody reads a follower's log, unless it is compacted: then the cleaner does, and a coordinator that takes over.
+    /// Returns how much of a follower's log stays in the page cache. Such a log is rarely read unless it is compacted,
+    /// in which case the cleaner reads it, and so does a coordinator that takes over.
     fn follower_cache_bytes(&self) -> u64 {
         if self.log.load().config().compact {
             u64::MAX
@@ -176,7 +175,8 @@ impl Partition {
                 crate::RoleError::Failed.into()
             }
             AppendError::Storage(_) => {
-                // An I/O error leaves the log usable or marks it failed; either way this data is not in.
+                // After an I/O error the log is either usable or marked as failed. In both cases the data was not
+                // appended.
                 self.storage_failed_if_dead();
                 ReplicaError::Exhausted
             }
@@ -190,12 +190,12 @@ impl Partition {
         }
     }
 
-    /// Cuts the log to where it and the leader's can still agree, after the leader of `leader_epoch`
-    /// answered [`crate::FetchVerdict::Diverged`] with `diverged` (KIP-101, KIP-279) to a fetch at `judged`. The
-    /// fetch that follows either continues or diverges again, further back.
+    /// Truncates the log to the highest offset at which it can still match the leader's (KIP-101, KIP-279). `diverged`
+    /// is the [`crate::FetchVerdict::Diverged`] that the leader of `leader_epoch` returned for a fetch at `judged`. The
+    /// next fetch either continues or diverges again at a lower offset.
     ///
-    /// A log that does not end there any more is left as it is: within one leader epoch, what has come since came
-    /// from that leader, and has perhaps been acknowledged.
+    /// A log that no longer ends at `judged` is left unchanged. Within one leader epoch, any newer records came from
+    /// that leader and may have been acknowledged.
     pub async fn truncate_for(
         &self,
         leader_epoch: LeaderEpoch,
@@ -212,7 +212,7 @@ impl Partition {
                     let own_end =
                         match epoch.and_then(|epoch| partition.log.load().end_offset_for_epoch(epoch)) {
                             Some((_, own_end)) => own_end,
-                            // Nothing here is as old as what the leader has: nothing can agree.
+                            // This log has no epoch as old as the leader's, so no record can match.
                             None => start,
                         };
                     end.min(leader_end).min(own_end)
@@ -222,8 +222,8 @@ impl Partition {
         cut.map_err(|_| ReplicaError::Busy)?
     }
 
-    /// Begins anew, empty, at the leader's log start: the leader of `leader_epoch` no longer has what
-    /// follows the replica's log end. A log that has reached the leader's is left as it is.
+    /// Empties the log and restarts it at the leader's log start offset, because the leader of `leader_epoch` has
+    /// deleted the records that follow this replica's log end. A log that has reached `log_start` is left unchanged.
     pub async fn restart_at(
         &self,
         leader_epoch: LeaderEpoch,
@@ -250,7 +250,7 @@ impl Partition {
                 );
                 let log = partition.log();
                 if log.full_disk().is_some() {
-                    // The restart needs a little room, and followers get none from retention. If this fails, the
+                    // The restart needs a little space, and retention frees none on followers. If this fails, the
                     // restart reports why.
                     let _ = log.advance_log_start(log_end);
                 }
@@ -285,7 +285,7 @@ impl Partition {
         left.map_err(|_| ReplicaError::Busy)?
     }
 
-    /// On the strand: whether the log ends where the leader has judged it, with the same history before.
+    /// Checks that the log still has the last epoch and end offset that the leader validated. Runs on the strand.
     fn check_judged(&self, judged: Position) -> Result<(), ReplicaError> {
         let core = self.core.lock();
         let now = core.position(&self.log.load());
@@ -296,7 +296,7 @@ impl Partition {
         }
     }
 
-    /// On the strand: truncates to what `target` computes from the log's end and start.
+    /// Truncates to the offset that `target` computes from the log's end and start offsets. Runs on the strand.
     fn cut(
         &self,
         leader_epoch: LeaderEpoch,
@@ -326,7 +326,7 @@ impl Partition {
             return self.restart(target.min(start));
         }
         if target < high_watermark {
-            // Only an unclean election does this, or a lost disk elsewhere: committed records go.
+            // Committed records are lost. Only an unclean election or a lost disk on another broker causes this.
             tracing::error!(
                 topic = %self.topic,
                 partition = %self.tp.partition,
@@ -344,8 +344,8 @@ impl Partition {
         self.change_log(at, |log| log.truncate_fully_and_start_at(at))
     }
 
-    /// Cuts the log to `end`. What others see is cut before, so that nothing is judged by offsets that
-    /// are on their way out, and is looked up again afterwards.
+    /// Runs `change`, which truncates the log to `end`. The core's view is shortened first, so that no decision uses
+    /// offsets that are being removed, and is refreshed afterwards.
     fn change_log(
         &self,
         end: Offset,
@@ -385,9 +385,8 @@ fn lacks_room(error: &AppendError) -> bool {
     matches!(error, AppendError::Storage(error) if error.is_exhaustion())
 }
 
-/// Whether the batches can be the history of the leader that sends them: none is of a later epoch than its own.
-/// One that was deposed and follows already would else pass on the next leader's records, behind a history that
-/// leader does not have.
+/// Checks that no batch has a later epoch than the leader that sent it. A deposed leader that is already a follower
+/// could otherwise pass on the new leader's records, after records that the new leader does not have.
 fn check_epochs(batches: &[u8], leader_epoch: LeaderEpoch) -> Result<(), ReplicaError> {
     let mut rest = batches;
     while !rest.is_empty() {
@@ -405,9 +404,8 @@ fn check_epochs(batches: &[u8], leader_epoch: LeaderEpoch) -> Result<(), Replica
     Ok(())
 }
 
-/// Appends what follows `previous`. Where the log that the batches are from starts inside a batch
-/// (DeleteRecords counts records, not batches), an empty log takes the whole of that batch and starts inside
-/// it too.
+/// Appends the batches that follow `previous`. The source log may start inside a batch, because DeleteRecords works on
+/// records. An empty log then stores the whole batch and sets its own start offset inside it.
 pub(crate) fn append_following(
     log: &Log,
     previous: Offset,
@@ -421,7 +419,7 @@ pub(crate) fn append_following(
     log.truncate_fully_and_start_at(first.base_offset)?;
     let info = log.append_as_follower(batches)?;
     log.advance_log_start(previous)?;
-    // What is durable here was told to be `previous`, and never goes back without a truncation.
+    // `previous` was already reported as durable, and the durable offset never decreases without a truncation.
     log.flush()?;
     Ok(info)
 }

@@ -1,4 +1,4 @@
-//! Changes of role: by a record of the metadata, by giving up, by a failed disk, by deletion.
+//! Role changes, which are caused by the metadata, by resigning, by a disk failure or by deletion.
 
 use std::sync::Arc;
 
@@ -14,12 +14,12 @@ use crate::{
     shared::Lease,
 };
 
-/// What a replica is told to be.
+/// The role and configuration that the metadata assigns to a replica.
 #[derive(Clone, Debug)]
 pub(crate) struct Standing {
     pub(crate) registration: Arc<PartitionRegistration>,
     pub(crate) my_epoch: BrokerEpoch,
-    /// The one under which the broker was told.
+    /// The lease under which the broker received this assignment.
     pub(crate) lease: Lease,
     pub(crate) min_isr: usize,
     pub(crate) log_config: LogConfig,
@@ -27,13 +27,13 @@ pub(crate) struct Standing {
 }
 
 impl Partition {
-    /// Takes a record and settings, behind everything that is queued for the log.
+    /// Applies a role and configuration after all work that is already queued for the log.
     pub(crate) async fn apply(&self, standing: Standing) -> Result<(), DiskBusy> {
         let partition = self.this();
         self.strand.run(move || partition.take_standing(&standing)).await
     }
 
-    /// On the strand.
+    /// Applies the assignment. Runs on the strand.
     fn take_standing(&self, standing: &Standing) {
         if *self.log.load().config() != standing.log_config {
             self.log.load().set_config(standing.log_config.clone());
@@ -44,7 +44,7 @@ impl Partition {
             let assignment = Assignment {
                 registration: &standing.registration,
                 my_epoch: standing.my_epoch,
-                // The image has waited for the disk: the broker may have given up its leaderships since.
+                // The broker may have resigned its leaderships while this job was queued.
                 may_lead: standing.lease == self.shared.lease(),
                 min_isr: standing.min_isr,
             };
@@ -64,7 +64,7 @@ impl Partition {
                 after.moved = true;
                 after.high_watermark_moved = true;
                 after.flush = core.durable < core.end;
-                // What another leader's records met says nothing of this one's.
+                // A write failure under the previous leader says nothing about the new leader's records.
                 core.room.refuses_writes = false;
             }
             (transition, was_in_sync != core.state.is_in_sync_follower())
@@ -86,8 +86,8 @@ impl Partition {
         self.carry_out(after);
     }
 
-    /// An epoch that this replica led without appending anything is no history: batches of earlier
-    /// epochs may still come from a leader that never heard of it.
+    /// Removes the epochs in which this replica led without appending. A leader that never saw such an epoch may still
+    /// send batches of earlier epochs.
     fn forget_empty_epochs(&self) {
         if let Err(error) = self.log.load().truncate_to(self.log.load().log_end_offset()) {
             tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "cannot prepare to follow");
@@ -95,14 +95,14 @@ impl Partition {
         }
     }
 
-    /// The fetching side learns whom to follow now.
+    /// Tells the fetcher which leader to follow now.
     fn tell_followers(&self) {
         if let Some(followers) = self.shared.followers() {
             followers.update(self.tp, self.following());
         }
     }
 
-    /// Stops leading at once: what is under way in the log will not be acknowledged.
+    /// Resigns the leadership immediately. Appends in progress will not be acknowledged.
     pub(crate) fn resign(&self) {
         let mut after = After::default();
         {
@@ -116,23 +116,25 @@ impl Partition {
         self.carry_out(after);
     }
 
-    /// Whether the replica led until this broker gave up.
+    /// Whether the replica was the leader until this broker resigned.
     pub(crate) fn has_resigned(&self) -> bool {
         matches!(self.core.lock().state.role(), Role::Resigned(_))
     }
 
-    /// Lets what is queued for the log be done, and nothing begin until the guard is dropped.
+    /// Waits for the queued log work, and starts no more until the guard is dropped.
     pub(crate) async fn hold(&self) -> Result<StrandHold, DiskBusy> {
         self.strand.hold().await
     }
 
-    /// Takes over a log with the same contents in another directory. The caller holds the replica.
+    /// Switches to a log with the same contents in another directory. The caller must have paused the replica with
+    /// `hold`.
     pub(crate) fn take_log(&self, log: Arc<Log>) {
         let mut after = After::default();
         {
             let mut core = self.core.lock();
             debug_assert_eq!(core.end, log.log_end_offset(), "the logs hold the same");
-            // Under the lock by which guards are taken: the leader epoch, and so every guard, outlives the swap.
+            // Transaction guards are issued under this lock. The leader epoch survives the swap, so every guard must
+            // too.
             log.adopt_producers(&self.log.load());
             self.log.store(log);
             core.refresh(&self.log.load(), &mut after);
@@ -147,8 +149,8 @@ impl Partition {
         matches!(self.core.lock().state.role(), Role::Unassigned)
     }
 
-    /// The replica's storage cannot be relied on: it answers nothing any more, here or to others,
-    /// until it is created anew.
+    /// Takes the replica offline because its storage is unreliable. It serves neither clients nor other replicas until
+    /// it is recreated.
     pub(crate) fn storage_failed(&self) {
         let mut after = After::default();
         {
@@ -169,15 +171,15 @@ impl Partition {
         self.shared.failures.send_modify(|count| *count += 1);
     }
 
-    /// After an error: a log that has failed for good takes the replica with it.
+    /// Takes the replica offline if its log has failed permanently. Called after a storage error.
     pub(super) fn storage_failed_if_dead(&self) {
         if self.log.load().has_failed() {
             self.storage_failed();
         }
     }
 
-    /// The replica is about to be deleted: nobody gets anything from it, and nothing that is still
-    /// queued for its log is done. Resolves when the log is not used any more.
+    /// Stops the replica before it is deleted. It serves no more requests, and the work still queued for its log is
+    /// rejected. Resolves when the log is no longer in use.
     pub(crate) async fn retire(&self) -> Result<(), DiskBusy> {
         let mut after = After::default();
         {

@@ -1,4 +1,4 @@
-//! Whether clients may write as far as disks have room: this replica's, and those of members that cannot be done without.
+//! Checks that the leader, and the ISR members that it cannot do without, have disk space for produced records.
 
 use protocol::BrokerId;
 use storage::FullDisk;
@@ -7,13 +7,13 @@ use super::Partition;
 use crate::LeaderState;
 use crate::listeners::Interest;
 
-/// Why clients' records are not taken. They may be taken again by the same leader or by another one at any time.
+/// A full disk that prevents producing. A retry may succeed at any time, on this leader or another.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoRoom {
     /// The leader's own disk is full.
     #[error("{0}")]
     Here(FullDisk),
-    /// That of a follower is, and `min.insync.replicas` does not do without it.
+    /// The disk of a follower that `min.insync.replicas` requires is full.
     #[error(
         "the disk of broker {0} is full, and without it fewer replicas are in sync than min.insync.replicas"
     )]
@@ -21,8 +21,8 @@ pub enum NoRoom {
 }
 
 impl Partition {
-    /// Whether there is room for what clients write. Not for what the cluster itself writes, which is little: it is taken
-    /// for as long as the disk takes it.
+    /// Checks that there is disk space for clients' records. The cluster's own writes are small and skip this check, so
+    /// they succeed for as long as the disk accepts them.
     pub fn check_room(&self) -> Result<(), NoRoom> {
         if let Some(full) = self.log.load().full_disk() {
             return Err(NoRoom::Here(full));
@@ -36,7 +36,8 @@ impl Partition {
         member.map_or(Ok(()), |member| Err(NoRoom::At(member)))
     }
 
-    /// The replica's disk has room for more, or for less: whoever it follows is told.
+    /// Notifies the listeners that the disk has become full or has space again, so that a follower reports it to its
+    /// leader.
     pub(crate) fn room_changed(&self) {
         self.listeners.tell(self.tp, Interest::Log);
     }

@@ -1,33 +1,33 @@
-//! What a partition says of itself: to metrics, to the console, to handlers that need one number.
+//! A replica's status, for metrics, the console and request handlers.
 
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicName, TopicPartition};
 
 use super::{Core, Partition};
 use crate::Role;
 
-/// The offsets of a replica, as of one moment.
+/// A consistent snapshot of a replica's offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionOffsets {
-    /// The first offset that is kept.
+    /// The log start offset.
     pub log_start: Offset,
-    /// Everything below is committed, as far as the replica knows.
+    /// The high watermark, as far as this replica knows it.
     pub high_watermark: Offset,
-    /// What `read_committed` consumers see up to.
+    /// The last stable offset, up to which `read_committed` consumers can read.
     pub last_stable: Offset,
-    /// The offset that the next record gets.
+    /// The log end offset.
     pub log_end: Offset,
-    /// Everything below is durable here.
+    /// The offset below which all records are durable on this replica.
     pub durable: Offset,
 }
 
-/// What a replica is, in one word.
+/// A replica's role, for reporting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaRole {
-    /// It leads.
+    /// The replica is the leader.
     Leader,
-    /// It follows the leader on this broker.
+    /// The replica follows the leader on the given broker.
     Follower(BrokerId),
-    /// Nobody leads, as far as it knows.
+    /// The replica knows of no leader.
     Leaderless,
     /// Its storage has failed.
     Offline,
@@ -40,19 +40,19 @@ pub struct PartitionStatus {
     pub tp: TopicPartition,
     /// The topic's name.
     pub topic: TopicName,
-    /// What the replica is.
+    /// The replica's role.
     pub role: ReplicaRole,
-    /// The leader epoch it knows.
+    /// The latest leader epoch that the replica knows.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// All replicas and the confirmed ISR, known to the leader only.
+    /// All assigned replicas. Empty unless this replica is the leader.
     pub replicas: Vec<BrokerId>,
-    /// The confirmed ISR; empty where the replica does not lead.
+    /// The committed ISR. Empty unless this replica is the leader.
     pub isr: Vec<BrokerId>,
-    /// Leader only: some replica is not in sync. One that a reassignment adds is not counted before it is.
+    /// Leader only: whether a replica is outside the ISR. Replicas that a reassignment is adding do not count.
     pub under_replicated: bool,
-    /// Leader only: fewer in sync than `min.insync.replicas`.
+    /// Leader only: whether the ISR is smaller than `min.insync.replicas`.
     pub under_min_isr: bool,
-    /// Leader only: exactly as many in sync as `min.insync.replicas`.
+    /// Leader only: whether the ISR has exactly `min.insync.replicas` members.
     pub at_min_isr: bool,
     /// Its offsets.
     pub offsets: PartitionOffsets,
@@ -60,7 +60,7 @@ pub struct PartitionStatus {
     pub size_bytes: u64,
 }
 
-/// How many replicas are in the states that a broker has gauges for.
+/// The number of replicas in each state that the broker has a gauge for.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReplicaCounts {
     pub(crate) leading: usize,
@@ -91,7 +91,7 @@ impl Partition {
         self.core.lock().count_in(counts);
     }
 
-    /// The high watermark, unless it is the one that was taken last.
+    /// Returns the high watermark if it has changed since the last call.
     pub(crate) fn take_hint(&self) -> Option<Offset> {
         let mut core = self.core.lock();
         let high_watermark = core.state.high_watermark();

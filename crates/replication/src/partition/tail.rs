@@ -1,10 +1,9 @@
-//! The newest batches of a partition that this broker leads, as they lie in its log: what followers are
-//! sent next. Without it each of them has the same bytes copied out of the page cache and their
-//! checksums computed again, on another thread.
+//! A leader's cache of its newest batches, from which followers are served. Without it, the same bytes would be copied
+//! out of the page cache and checksummed again for each follower, on another thread.
 //!
-//! A tail holds only what is in the log: it is emptied whenever the replica does not lead any more and
-//! before the log is cut. It holds nothing that is committed, because every in-sync follower has that;
-//! a follower that is further behind reads the log.
+//! The cache holds only batches that are in the log. It is cleared when the replica stops leading and before the log is
+//! truncated. Committed batches are evicted, because every in-sync follower has them. A follower that lags further
+//! reads from the log.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,14 +13,14 @@ use bytes::Bytes;
 use protocol::batch::{BatchHeader, placed_prefix};
 use protocol::{LeaderEpoch, Offset};
 
-/// Bytes that the tails of all partitions of a broker hold together.
+/// The maximum total size of all tail caches on a broker.
 const BROKER_BYTES_MAX: usize = 16 << 20;
-/// Bytes that one partition's tail holds: what its followers are behind at most while they keep up.
+/// The maximum size of one partition's tail cache. Followers that keep up lag by less than this.
 const PARTITION_BYTES_MAX: usize = 4 << 20;
-/// What a piece takes beside its bytes.
+/// The memory that an entry uses in addition to its batches.
 const PIECE_OVERHEAD: usize = 128;
 
-/// Counts what the tails of a broker hold.
+/// Tracks the total size of a broker's tail caches.
 #[derive(Debug, Default)]
 pub(crate) struct TailBudget {
     taken: AtomicUsize,
@@ -51,8 +50,8 @@ pub(super) struct Piece {
 }
 
 impl Piece {
-    /// Copies what was appended to `base..next` in `epoch`, with the offsets and the epoch that the log
-    /// gave it; `None` where the batches do not fill that range.
+    /// Copies the batches that were appended at `base..next` in `epoch`, and sets the offsets and the epoch that the
+    /// log assigned. Returns `None` if the batches do not fill that range exactly.
     pub(super) fn placed(bytes: &[u8], base: Offset, next: Offset, epoch: LeaderEpoch) -> Option<Self> {
         let mut copy = bytes.to_vec();
         let (mut at, mut offset, mut batches) = (0, base, 0);
@@ -77,7 +76,7 @@ impl Piece {
     }
 }
 
-/// What a tail has for a follower.
+/// The batches that a lookup in the tail cache found.
 #[derive(Debug)]
 pub(super) struct Found {
     /// The offset after the last batch.
@@ -86,7 +85,7 @@ pub(super) struct Found {
 }
 
 impl Found {
-    /// The batches, back to back. A single append's are not copied.
+    /// Returns the concatenated batches. The batches of a single append are not copied.
     pub(super) fn into_bytes(mut self) -> Bytes {
         match self.pieces.pop() {
             Some(sole) if self.pieces.is_empty() => sole,
@@ -99,11 +98,11 @@ impl Found {
     }
 }
 
-/// The newest batches of one partition, oldest first.
+/// A cache of one partition's newest batches, oldest first.
 #[derive(Debug)]
 pub(super) struct Tail {
     pieces: VecDeque<Piece>,
-    /// What they cost; taken from the budget.
+    /// The bytes that the entries have reserved from the budget.
     taken: usize,
     budget: Arc<TailBudget>,
 }
@@ -117,8 +116,8 @@ impl Tail {
         }
     }
 
-    /// Takes what has just been appended; older pieces make room for it. Where there is none, it is
-    /// read from the log.
+    /// Caches newly appended batches, and evicts older entries to make space. Batches that do not fit are not cached,
+    /// and followers read them from the log.
     pub(super) fn push(&mut self, piece: Piece) {
         let cost = piece.cost();
         if self.pieces.back().is_some_and(|last| last.next != piece.base) {
@@ -133,7 +132,7 @@ impl Tail {
         self.pieces.push_back(piece);
     }
 
-    /// Everything below the high watermark is with all who read here.
+    /// Evicts the batches below the high watermark, which all in-sync followers have.
     pub(super) fn forget_below(&mut self, high_watermark: Offset) {
         while self
             .pieces
@@ -143,7 +142,7 @@ impl Tail {
             self.drop_oldest();
         }
         if self.pieces.is_empty() {
-            // A burst's room is not kept by thousands of partitions.
+            // Free the capacity, so that thousands of partitions do not keep the memory of a burst.
             self.pieces = VecDeque::new();
         }
     }
@@ -153,8 +152,8 @@ impl Tail {
         self.pieces = VecDeque::new();
     }
 
-    /// Whole appends from exactly `from` on, up to `max_bytes`; a first batch that alone is larger is
-    /// found all the same.
+    /// Returns whole appends that start exactly at `from`, up to `max_bytes`. A first append of one batch is returned
+    /// even if it is larger.
     pub(super) fn find(&self, from: Offset, max_bytes: usize) -> Option<Found> {
         let at = self.pieces.binary_search_by_key(&from, |piece| piece.base).ok()?;
         let mut found = Found {
@@ -174,7 +173,7 @@ impl Tail {
         (!found.pieces.is_empty()).then_some(found)
     }
 
-    /// Returns whether there was one.
+    /// Evicts the oldest entry, and returns whether there was one.
     fn drop_oldest(&mut self) -> bool {
         let Some(piece) = self.pieces.pop_front() else {
             return false;

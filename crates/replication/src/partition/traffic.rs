@@ -1,8 +1,8 @@
-//! What clients have written to a replica and read from it, since this process began.
+//! Counters of what clients have produced to a replica and fetched from it since the process started.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counts as it happens.
+/// The live counters of a replica's client traffic.
 #[derive(Debug, Default)]
 pub struct Traffic {
     records_in: AtomicU64,
@@ -10,30 +10,30 @@ pub struct Traffic {
     bytes_out: AtomicU64,
 }
 
-/// What was counted.
+/// A snapshot of a replica's client traffic counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TrafficCounts {
-    /// Records of producers.
+    /// The number of produced records.
     pub records_in: u64,
-    /// Bytes of their batches, as they were sent.
+    /// The size of the produced batches, as the producers sent them.
     pub bytes_in: u64,
     /// Bytes of batches sent to consumers.
     pub bytes_out: u64,
 }
 
 impl Traffic {
-    /// A producer wrote a batch.
+    /// Counts a produced batch.
     pub fn took(&self, records: u64, bytes: u64) {
         self.records_in.fetch_add(records, Ordering::Relaxed);
         self.bytes_in.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Consumers were sent batches.
+    /// Counts bytes sent to consumers.
     pub fn gave(&self, bytes: u64) {
         self.bytes_out.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Everything up to now.
+    /// Returns the totals so far.
     pub fn counts(&self) -> TrafficCounts {
         TrafficCounts {
             records_in: self.records_in.load(Ordering::Relaxed),
@@ -44,7 +44,7 @@ impl Traffic {
 }
 
 impl TrafficCounts {
-    /// Of several replicas together.
+    /// Returns the sum of two sets of counts.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {

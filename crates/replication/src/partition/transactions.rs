@@ -1,4 +1,4 @@
-//! Transactions in one partition: how a batch joins one, how one ends, and which are open.
+//! Transactions in one partition: verifying transactional batches, writing markers and listing open transactions.
 
 use protocol::{
     ProducerEpoch, ProducerId,
@@ -9,26 +9,26 @@ use storage::{Joining, OpenTransaction, Origin, ProducerEntry};
 use super::{Acks, AppendTicket, Partition, ProduceAppend};
 use crate::{AppendRefused, RoleError};
 
-/// The end of a transaction, as its coordinator decided it.
+/// A coordinator's request to write a commit or abort marker.
 #[derive(Clone, Copy, Debug)]
 pub struct EndTransaction {
-    /// Whose transaction ends.
+    /// The transaction's producer id.
     pub producer_id: ProducerId,
-    /// The epoch that the marker gets: under V1 the data's, under V2 the next one.
+    /// The marker's producer epoch. It equals the records' epoch in transactions V1, and is one higher in V2.
     pub producer_epoch: ProducerEpoch,
-    /// How it ends, and who says so.
+    /// The transaction's result and the coordinator's epoch.
     pub marker: EndMarker,
-    /// The protocol by which the coordinator decided.
+    /// The transaction protocol version that the coordinator used.
     pub version: TransactionVersion,
     /// The marker's timestamp, ms since 1970.
     pub timestamp: i64,
 }
 
 impl Partition {
-    /// To be asked before a transactional batch of this producer is appended. Where the answer is
-    /// [`Joining::Ask`], the transaction's coordinator has to be asked about the partition (V1), or to add it to the
-    /// transaction (V2), and the batch is appended with the guard. It counts in this leadership alone. An older
-    /// epoch of the producer is refused at once.
+    /// Checks a producer's transaction before one of its transactional batches is appended. On [`Joining::Ask`], the
+    /// caller asks the coordinator to verify the partition (V1) or to add it to the transaction (V2), and then appends
+    /// the batch with the guard. The guard is valid only in the current leader epoch. An outdated producer epoch is
+    /// rejected immediately.
     pub fn join_transaction(
         &self,
         producer_id: ProducerId,
@@ -42,11 +42,11 @@ impl Partition {
             .map_err(|_older_epoch| AppendRefused::InvalidProducerEpoch)
     }
 
-    /// Queues the marker that ends a transaction here; the ticket resolves once it is committed. A marker that
-    /// was written before may be written again.
+    /// Queues the marker that ends a transaction in this partition. The ticket resolves when the marker is committed.
+    /// Writing the same marker again is allowed.
     ///
-    /// [`AppendRefused::CoordinatorFenced`] and [`AppendRefused::InvalidProducerEpoch`] say that the coordinator is
-    /// not the transaction's any more. Everything else may be tried again, at whoever leads then.
+    /// [`AppendRefused::CoordinatorFenced`] and [`AppendRefused::InvalidProducerEpoch`] mean that the coordinator no
+    /// longer owns the transaction. All other errors can be retried on the current leader.
     pub fn end_transaction(&self, end: EndTransaction) -> AppendTicket {
         let marker = end
             .marker
@@ -60,13 +60,13 @@ impl Partition {
         self.append_from(Origin::Marker(end.version), append)
     }
 
-    /// The transactions that are open here, by their first offsets; only the leader says.
+    /// Returns the open transactions, ordered by first offset. Fails unless this replica is the leader.
     pub fn open_transactions(&self) -> Result<Vec<OpenTransaction>, RoleError> {
         self.core.lock().state.check_append(None)?;
         Ok(self.log.load().open_transactions())
     }
 
-    /// What is known of the partition's producers, by their ids; only the leader says.
+    /// Returns the state of the partition's producers, ordered by id. Fails unless this replica is the leader.
     pub fn producers(&self) -> Result<Vec<(ProducerId, ProducerEntry)>, RoleError> {
         self.core.lock().state.check_append(None)?;
         Ok(self.log.load().producers())

@@ -1,37 +1,37 @@
-//! What a partition's state machine is told about the world with each event.
+//! The inputs that a partition's state machine receives with each event.
 
 use metadata::ClusterImage;
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 
 use crate::Now;
 
-/// Where the replica's log stands. `start ≤ end` and `durable ≤ end`.
+/// The offsets of a replica's log. `start ≤ end` and `durable ≤ end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogView {
-    /// The first offset that is kept.
+    /// The log start offset.
     pub start: Offset,
-    /// The offset that the next record gets.
+    /// The log end offset.
     pub end: Offset,
-    /// Everything below is durable, in the meaning that the topic's `flush.messages` gives the word.
+    /// The offset below which all records meet the topic's `flush.messages` guarantee.
     pub durable: Offset,
 }
 
-/// The epochs of a log (KIP-101, KIP-279).
+/// Lookup in a log's leader epoch history (KIP-101, KIP-279).
 pub trait EpochLookup {
-    /// The largest epoch that is not above `epoch`, and the offset after its last record; `None` where
-    /// the log knows no such epoch.
+    /// Returns the largest epoch that does not exceed `epoch`, and its end offset. Returns `None` if the log has no
+    /// such epoch.
     fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)>;
 }
 
-/// The brokers, as the latest metadata shows them.
+/// Lookup of broker registrations in the latest metadata.
 pub trait Brokers {
     /// The epoch of the broker's current registration.
     fn epoch(&self, broker: BrokerId) -> Option<BrokerEpoch>;
 
-    /// Whether the broker may join in-sync sets: neither fenced nor shutting down (KIP-841).
+    /// Whether the broker may join an ISR: it is neither fenced nor shutting down (KIP-841).
     fn is_eligible(&self, broker: BrokerId) -> bool;
 
-    /// Whether the broker is in service: registered and not fenced. One that shuts down still is.
+    /// Whether the broker is registered and not fenced. A broker that is shutting down is still live.
     fn is_live(&self, broker: BrokerId) -> bool;
 }
 
@@ -53,14 +53,14 @@ impl Brokers for ClusterImage {
     }
 }
 
-/// The world at the moment of an event.
+/// The log offsets, broker registrations and time at the moment of an event.
 #[derive(Clone, Copy)]
 pub struct Facts<'a> {
     /// The replica's own log.
     pub log: LogView,
-    /// The brokers.
+    /// The broker registrations.
     pub brokers: &'a dyn Brokers,
-    /// The time.
+    /// The current time.
     pub now: Now,
 }
 

@@ -1,19 +1,20 @@
-//! The in-sync set as a leader knows it: committed at the controller, or with one change under way.
+//! The leader's view of the ISR: either committed by the controller, or with one change pending.
 //!
 //! ```text
 //!              propose                          newer record
 //! Committed ───────────▶ PendingExpand ──────────────────────────▶ Committed
 //!           ───────────▶ PendingShrink ──────────────────────────▶
-//!                             │ refused, and no earlier attempt can still take effect
-//!                             └────────────────────────────────▶ Committed (as it was)
+//!                             │ rejected, and no earlier attempt can still take effect
+//!                             └────────────────────────────────▶ Committed (unchanged)
 //! ```
 //!
-//! While a change is under way the high watermark obeys the *maximal* set: whichever way the
-//! controller decides, every member of the resulting ISR has what was acknowledged (KIP-497).
+//! While a change is pending, the high watermark waits for the *maximal* ISR. Whatever the controller decides, every
+//! member of the resulting ISR then has all acknowledged records (KIP-497).
 //!
-//! That the controller has accepted does not end it. The answer may overtake a higher `min.insync.replicas` by which
-//! the controller has decided who stays eligible: a leader that shrank its set at once would acknowledge, by the old
-//! minimum, what an eligible replica lacks. The record in the metadata brings the set and the settings together.
+//! A change stays pending after the controller has accepted it. The response may overtake a higher
+//! `min.insync.replicas` that the controller used to compute the ELR. A leader that shrank its ISR immediately would,
+//! under the old minimum, acknowledge records that an ELR member lacks. The metadata delivers the new ISR and the
+//! configuration together.
 
 use std::time::Duration;
 
@@ -21,58 +22,58 @@ use protocol::{BrokerId, ErrorCode};
 
 use crate::{AlterIsr, IsrError, Now};
 
-/// How long after its outcome became unknown a proposal may still take effect. Far above the lifetime
-/// of a request in a controller's queue; until then a refusal of a later attempt proves nothing.
+/// How long a proposal with an unknown outcome may still take effect. It is far longer than a request can stay in a
+/// controller's queue. Within this time, the rejection of a retry does not prove that the first attempt failed.
 const UNKNOWN_OUTCOME_HORIZON: Duration = Duration::from_secs(30);
 
-/// A proposal's next attempt waits this long after a failed one.
+/// The delay before a failed proposal is retried.
 const RETRY_AFTER: Duration = Duration::from_millis(400);
 
-/// A change that the controller has been asked for and has not been seen to decide.
+/// An ISR change that was sent to the controller and has not appeared in the metadata yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
-    /// What was asked; every attempt asks the same.
+    /// The proposed change, which is the same in every attempt.
     pub change: AlterIsr,
-    /// Whether an attempt waits for its outcome.
+    /// Whether an attempt is waiting for its response.
     in_flight: bool,
-    /// Whether the controller has made the change: its record is on its way.
+    /// Whether the controller has accepted the change, so that the metadata will deliver it.
     decided: bool,
     /// When the next attempt may start.
     retry_at: Now,
-    /// When the outcome of an attempt became unknown, the latest such moment.
+    /// The last time that an attempt ended with an unknown outcome.
     unknown_since: Option<Now>,
 }
 
-/// The in-sync set. Members are in ascending order.
+/// The ISR and its pending change, if any. Members are in ascending order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IsrState {
-    /// As the controller last confirmed it.
+    /// The ISR as the controller last committed it.
     Committed {
         /// The members.
         isr: Vec<BrokerId>,
     },
     /// One follower is being added.
     PendingExpand {
-        /// The confirmed members.
+        /// The committed members.
         isr: Vec<BrokerId>,
-        /// Who joins.
+        /// The follower that is being added.
         joining: BrokerId,
-        /// What was asked.
+        /// The pending proposal.
         proposal: Proposal,
     },
-    /// Followers are being taken out.
+    /// Followers are being removed.
     PendingShrink {
-        /// The confirmed members, the leaving ones among them.
+        /// The committed members, including those that are being removed.
         isr: Vec<BrokerId>,
-        /// Who leaves.
+        /// The followers that are being removed.
         leaving: Vec<BrokerId>,
-        /// What was asked.
+        /// The pending proposal.
         proposal: Proposal,
     },
 }
 
 impl Proposal {
-    /// A proposal whose first attempt is on its way.
+    /// Creates a proposal whose first attempt is in flight.
     pub(super) fn new(change: AlterIsr, now: Now) -> Self {
         Self {
             change,
@@ -85,7 +86,7 @@ impl Proposal {
 }
 
 impl IsrState {
-    /// A confirmed set.
+    /// Creates a committed ISR.
     pub fn committed_set(members: &[BrokerId]) -> Self {
         let mut isr = members.to_vec();
         isr.sort_unstable();
@@ -93,7 +94,7 @@ impl IsrState {
         Self::Committed { isr }
     }
 
-    /// The members that the controller last confirmed: what `min.insync.replicas` is compared with.
+    /// Returns the members that the controller last committed. `min.insync.replicas` is compared with their number.
     pub fn committed(&self) -> &[BrokerId] {
         match self {
             Self::Committed { isr } | Self::PendingExpand { isr, .. } | Self::PendingShrink { isr, .. } => {
@@ -102,7 +103,7 @@ impl IsrState {
         }
     }
 
-    /// Everybody who is in the set before or after the change under way.
+    /// Returns the maximal ISR: every replica that is a member before or after the pending change.
     pub fn maximal(&self) -> impl Iterator<Item = BrokerId> + '_ {
         let joining = match self {
             Self::PendingExpand { joining, .. } => Some(*joining),
@@ -111,7 +112,7 @@ impl IsrState {
         self.committed().iter().copied().chain(joining)
     }
 
-    /// Whether a change is under way.
+    /// Whether a change is pending.
     pub fn is_pending(&self) -> bool {
         !matches!(self, Self::Committed { .. })
     }
@@ -123,7 +124,7 @@ impl IsrState {
         }
     }
 
-    /// The proposal to send again, if one waits for that and its time has come.
+    /// Returns the proposal if its retry is due, and marks it as in flight.
     pub(super) fn retry(&mut self, now: Now) -> Option<AlterIsr> {
         let proposal = self.proposal_mut()?;
         if proposal.in_flight || proposal.decided || now < proposal.retry_at {
@@ -133,7 +134,7 @@ impl IsrState {
         Some(proposal.change.clone())
     }
 
-    /// Whether `change` is the one under way.
+    /// Whether `change` is the pending change.
     pub(super) fn awaits(&self, change: &AlterIsr) -> bool {
         match self {
             Self::Committed { .. } => false,
@@ -143,15 +144,15 @@ impl IsrState {
         }
     }
 
-    /// The controller has made `change`, and the set is `members` now. Nothing is asked any more until the record
-    /// comes; both sets count until then.
+    /// Records that the controller has accepted `change`, and that the ISR is now `members`. Until the metadata
+    /// delivers it, nothing more is proposed, and the members of both the old and the new ISR count.
     pub(super) fn decided(&mut self, change: &AlterIsr, members: &[BrokerId]) {
         let isr = self.committed().to_vec();
         let proposal = Proposal {
             decided: true,
             ..Proposal::new(change.clone(), Now::default())
         };
-        // A change takes in one follower at most.
+        // A change adds at most one follower.
         let joining = members.iter().copied().find(|id| !isr.contains(id));
         *self = match joining {
             Some(joining) => Self::PendingExpand {
@@ -167,8 +168,7 @@ impl IsrState {
         };
     }
 
-    /// The change under way was not made, or not as far as is known: decides between trying again,
-    /// waiting for the metadata to tell, and giving up.
+    /// Handles a rejected or unanswered proposal. The leader retries it, waits for the metadata, or drops it.
     pub(super) fn failed(&mut self, error: IsrError, now: Now) {
         let Some(proposal) = self.proposal_mut().filter(|proposal| !proposal.decided) else {
             return;
@@ -177,8 +177,8 @@ impl IsrState {
         proposal.retry_at = now.after(RETRY_AFTER);
         match error {
             IsrError::Unknown => proposal.unknown_since = Some(now),
-            // The record has moved on without us, perhaps by our own earlier attempt. Only the record
-            // itself, which is on its way, tells who is in the ISR: until then the maximal set holds.
+            // The partition's registration has changed, perhaps through an earlier attempt of this proposal. Only the
+            // metadata can say who is in the ISR, so the maximal ISR applies until it arrives.
             IsrError::Refused(
                 ErrorCode::InvalidUpdateVersion
                 | ErrorCode::FencedLeaderEpoch
@@ -186,7 +186,7 @@ impl IsrState {
                 | ErrorCode::UnknownTopicId
                 | ErrorCode::UnknownTopicOrPartition,
             ) => {}
-            // Nobody who decides was reached.
+            // The request did not reach the active controller.
             IsrError::Refused(ErrorCode::NotController) => {}
             IsrError::Refused(_) => {
                 let settled = proposal

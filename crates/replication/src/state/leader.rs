@@ -1,4 +1,4 @@
-//! A replica that leads: who is in sync, and how far everybody is.
+//! The state of a leader replica: the ISR and the progress of each follower.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::{
     error::{FetchRefused, RoleError},
 };
 
-/// One leadership: from the registration that gave it until a record with a higher leader epoch.
+/// The state of one leadership, from the registration that grants it until one with a higher leader epoch.
 #[derive(Clone, Debug)]
 pub struct LeaderState {
     me: BrokerId,
@@ -62,7 +62,7 @@ impl LeaderState {
         leader
     }
 
-    /// A newer record, or newer settings, of the same leadership.
+    /// Applies a newer registration or newer configuration within the same leader epoch.
     pub(super) fn update(&mut self, assignment: &Assignment<'_>, facts: &Facts<'_>) {
         self.my_epoch = assignment.my_epoch;
         self.min_isr = assignment.min_isr;
@@ -89,7 +89,7 @@ impl LeaderState {
         }
     }
 
-    /// Members have their full time from the moment they are members.
+    /// Restarts the lag timer of lagging ISR members, so that a new member gets the full `replica.lag.time.max.ms`.
     fn excuse_members(&mut self, now: Now) {
         for (id, progress) in &mut self.followers {
             if self.isr.committed().contains(id) && !progress.keeps_up(now, self.lag_max) {
@@ -98,9 +98,9 @@ impl LeaderState {
         }
     }
 
-    /// The largest offset that is durable at everybody who counts; `None` where the high watermark
-    /// must stand still: below `min.insync.replicas` (KIP-966), or before each member of the maximal
-    /// ISR has acknowledged something in this leader epoch under its current broker epoch (KIP-320).
+    /// Returns the highest offset that is durable on every member of the maximal ISR. Returns `None` if the high
+    /// watermark must not advance: the ISR is below `min.insync.replicas` (KIP-966), or a member has not yet
+    /// acknowledged in this leader epoch under its current broker epoch (KIP-320).
     pub(super) fn committable(&self, facts: &Facts<'_>) -> Option<Offset> {
         if self.is_under_min_isr() {
             return None;
@@ -119,8 +119,8 @@ impl LeaderState {
         Some(committable)
     }
 
-    /// Takes a follower's fetch. The verdict is made before anything is counted: only a log that is a
-    /// prefix of this one acknowledges.
+    /// Handles a follower's fetch. The fetch is validated first, and counts as an acknowledgement only if the
+    /// follower's log is a prefix of the leader's.
     pub(super) fn fetch(
         &mut self,
         from: BrokerId,
@@ -168,8 +168,8 @@ impl LeaderState {
                 Some(_) => {}
             }
         }
-        // The controller relies on an electable replica's records, so it keeps them. Unless the metadata is wrong
-        // about it: before its first fetch, it cannot have deleted records that this leader did not have yet.
+        // The controller relies on an electable replica's records, so that replica keeps its log. The exception is
+        // wrong metadata: before its first fetch, it cannot have deleted records that this leader did not have yet.
         let keeps_log = is_electable && (progress.log_end().is_some() || position.log_start <= self.start);
         let is_first_fetch = progress.broker_epoch() != Some(broker_epoch);
         let may_miss_markers =
@@ -201,8 +201,8 @@ impl LeaderState {
         })
     }
 
-    /// Proposes to take `from` into the ISR where it may join: live, and durable from the log start up to the high
-    /// watermark and to the start of this epoch (KIP-320, KIP-841, KIP-903).
+    /// Proposes to add `from` to the ISR if it qualifies. It must be live, and its log must be durable from the log
+    /// start offset up to both the high watermark and the start of this epoch (KIP-320, KIP-841, KIP-903).
     pub(super) fn propose_expand(
         &mut self,
         from: BrokerId,
@@ -238,12 +238,12 @@ impl LeaderState {
         Some(change)
     }
 
-    /// Time passes: a waiting proposal is sent again, or members that lag are proposed to leave.
+    /// Retries a pending proposal, or proposes to remove lagging followers from the ISR.
     pub(super) fn tick(&mut self, facts: &Facts<'_>) -> Option<AlterIsr> {
         let asleep = facts.now.since(self.last_tick);
         self.last_tick = facts.now;
         if asleep >= self.lag_max {
-            // This process stood still; its followers' silence is no evidence against them.
+            // This process was paused, so the followers are not to blame for the missing fetches.
             for progress in self.followers.values_mut() {
                 if progress.keeps_up(facts.now, self.lag_max.saturating_add(asleep)) {
                     progress.excuse(facts.now);
@@ -256,8 +256,8 @@ impl LeaderState {
         self.propose_shrink(facts)
     }
 
-    /// What a follower says of itself. One that cannot take records is not waited for, where enough others are
-    /// left.
+    /// Handles a follower's status report. A follower that cannot accept records is removed from the ISR if enough
+    /// other members remain.
     pub(super) fn hear_condition(
         &mut self,
         from: BrokerId,
@@ -271,8 +271,8 @@ impl LeaderState {
         self.propose_shrink(facts)
     }
 
-    /// The members that do not keep up, and of those that say that they cannot, as many as
-    /// `min.insync.replicas` does without.
+    /// Returns the members to remove from the ISR: all that lag, and as many without disk space as
+    /// `min.insync.replicas` can spare.
     fn leaving(&self, facts: &Facts<'_>) -> Vec<BrokerId> {
         let followers = self.isr.committed().iter().copied().filter(|id| *id != self.me);
         let (mut leaving, staying): (Vec<_>, Vec<_>) = followers.partition(|id| {
@@ -309,8 +309,8 @@ impl LeaderState {
             if id == self.me {
                 return self.my_epoch;
             }
-            // A member that has not fetched in this leader epoch is known by its registration alone;
-            // one that has none was unregistered, and an epoch below all others has it refused.
+            // For a member that has not fetched in this leader epoch, use its registration. A member without one was
+            // unregistered, and the epoch −1 makes the controller reject it.
             self.followers
                 .get(&id)
                 .and_then(FollowerProgress::broker_epoch)
@@ -324,7 +324,8 @@ impl LeaderState {
         }
     }
 
-    /// The outcome of an attempt at `change`. A record of another leadership is left to the metadata.
+    /// Handles the outcome of an attempt to apply `change`. A response about another leadership is ignored, because the
+    /// metadata delivers it.
     pub(super) fn altered(
         &mut self,
         change: &AlterIsr,
@@ -337,8 +338,8 @@ impl LeaderState {
                     && record.leader == Some(self.me)
                     && record.isr.contains(&self.me);
                 if ours && record.partition_epoch > self.partition_epoch {
-                    // Whether the new set is large enough, and who stays eligible beside it, was decided by
-                    // settings that may not have come here yet. They come with the record.
+                    // The controller checked the ISR's size and computed the ELR with configuration that may not have
+                    // arrived here yet. Wait for the metadata, which delivers both.
                     self.isr.decided(change, &record.isr);
                 } else if ours && record.partition_epoch == self.partition_epoch && self.isr.awaits(change) {
                     // Nothing had to change, so there is no record to wait for.
@@ -358,33 +359,33 @@ impl LeaderState {
         super::check_epoch(asked, self.epoch)
     }
 
-    /// The epoch of this leadership.
+    /// Returns the leader epoch.
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }
 
-    /// The log end at which this leadership began: nothing that depends on the high watermark is
-    /// answered before it has come here.
+    /// Returns the log end offset at which this epoch started. Requests that depend on the high watermark fail until it
+    /// has reached this offset.
     pub fn start(&self) -> Offset {
         self.start
     }
 
-    /// The partition's record as it is known.
+    /// Returns the latest partition epoch that the leader knows.
     pub fn partition_epoch(&self) -> PartitionEpoch {
         self.partition_epoch
     }
 
-    /// The in-sync set.
+    /// Returns the ISR.
     pub fn isr(&self) -> &IsrState {
         &self.isr
     }
 
-    /// All replicas, the leader among them, in order of preference.
+    /// Returns all replicas, including the leader, in order of preference.
     pub fn replicas(&self) -> &[BrokerId] {
         &self.replicas
     }
 
-    /// What is known of a follower.
+    /// Returns a follower's replication progress.
     pub fn follower(&self, id: BrokerId) -> Option<&FollowerProgress> {
         self.followers.get(&id)
     }
@@ -420,19 +421,19 @@ impl LeaderState {
         self.min_isr.min(self.replicas.len()).max(1)
     }
 
-    /// A member that cannot take more records, and without which too few would be left: what is appended here would wait
-    /// for it.
+    /// Returns an ISR member that has no disk space and that `min.insync.replicas` requires. New appends would wait for
+    /// it.
     pub fn member_without_room(&self) -> Option<BrokerId> {
         let members = self.isr.committed();
         if members.len() > self.effective_min_isr() {
-            // It leaves.
+            // The ISR can spare that member, so it will be removed.
             return None;
         }
         let lacks_room = |id: &BrokerId| self.followers.get(id).is_some_and(FollowerProgress::lacks_room);
         members.iter().copied().find(lacks_room)
     }
 
-    /// Whether the confirmed ISR is smaller than it must be for `acks=all`.
+    /// Whether the committed ISR is too small for `acks=all`.
     pub fn is_under_min_isr(&self) -> bool {
         self.isr.committed().len() < self.effective_min_isr()
     }

@@ -1,4 +1,4 @@
-//! How far one follower has come in this leader epoch.
+//! The replication progress of one follower in the current leader epoch.
 
 use std::time::Duration;
 
@@ -7,20 +7,19 @@ use storage::CompactionProgress;
 
 use crate::{FollowerCondition, Now, Position};
 
-/// A log end of the leader's and when it was that: the follower was caught up at `at` once it has
-/// reached `end`.
+/// The leader's log end offset at a point in time. Once the follower has reached `end`, it counts as caught up at `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Mark {
     at: Now,
     end: Offset,
 }
 
-/// What a leader knows of a follower. Begins anew with each leader epoch and each broker epoch:
-/// earlier acknowledgements are not evidence about this history and this disk.
+/// The leader's record of one follower's progress. It is reset with each leader epoch and each broker epoch, because
+/// earlier acknowledgements say nothing about the current log and disk.
 ///
-/// Acknowledgements arrive in a stream, many within one round trip, so none of them may have reached
-/// the log end of the one before. A mark is therefore kept until it is reached, not replaced by each
-/// message: lag is measured to within one round trip, however dense the acknowledgements are.
+/// Acknowledgements are streamed, many per round trip, so none of them may reach the log end offset at the time of the
+/// previous one. A mark is therefore kept until it is reached, instead of being replaced by each message. Lag is then
+/// accurate to one round trip, however frequent the acknowledgements are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerProgress {
     broker_epoch: Option<BrokerEpoch>,
@@ -34,8 +33,8 @@ pub struct FollowerProgress {
 }
 
 impl FollowerProgress {
-    /// A follower that has said nothing yet, while the leader's log ends at `end`. An in-sync one
-    /// counts as caught up until it has had its time.
+    /// Creates the progress of a follower that has not fetched yet, while the leader's log ends at `end`. An ISR member
+    /// counts as caught up at `now`.
     pub(super) fn unheard(in_sync: bool, end: Offset, now: Now) -> Self {
         Self {
             broker_epoch: None,
@@ -49,7 +48,7 @@ impl FollowerProgress {
         }
     }
 
-    /// Takes an acknowledgement: a position of which all that is durable is the leader's own history.
+    /// Records an acknowledgement. The caller has checked that the follower's log is a prefix of the leader's.
     pub(super) fn acknowledged(
         &mut self,
         broker_epoch: BrokerEpoch,
@@ -62,13 +61,13 @@ impl FollowerProgress {
             let in_sync = self.broker_epoch.is_none() && self.caught_up_at.is_some();
             let (caught_up_at, condition, compaction) = (self.caught_up_at, self.condition, self.compaction);
             *self = Self::unheard(in_sync, leader_end, now);
-            // They came just before the first fetch.
+            // Keep these reports, which arrived just before the first fetch.
             self.condition = condition;
             self.compaction = compaction;
             self.broker_epoch = Some(broker_epoch);
             self.caught_up_at = if in_sync { caught_up_at } else { None };
         }
-        // A follower that lost its tail says so by a lower offset: what it no longer has does not count.
+        // The offsets may decrease. A follower that has lost the end of its log must not be credited with it.
         self.durable = Some(durable);
         self.log_end = Some(position.log_end);
         self.log_start = Some(position.log_start);
@@ -98,7 +97,7 @@ impl FollowerProgress {
         self.compaction
     }
 
-    /// Whether the follower has said that it cannot take more at the moment.
+    /// Whether the follower has reported that it cannot accept records at the moment.
     pub fn lacks_room(&self) -> bool {
         self.condition.is_some_and(|condition| condition.lacks_room)
     }
@@ -108,7 +107,7 @@ impl FollowerProgress {
         self.condition.is_none_or(|condition| condition.can_leave_elr)
     }
 
-    /// Where the follower's log starts, as far as it is known; `None` where it is of those that do not tell.
+    /// Returns the follower's last known log start offset, or `None` if its release does not report changes of it.
     pub(super) fn told_log_start(&self) -> Option<Offset> {
         match self.condition {
             Some(condition) if !condition.tells_log_start => None,
@@ -116,7 +115,7 @@ impl FollowerProgress {
         }
     }
 
-    /// Counts the follower as caught up now: it joins, or the leader itself was not running.
+    /// Counts the follower as caught up now, because it is joining the ISR or the leader itself was paused.
     pub(super) fn excuse(&mut self, now: Now) {
         self.caught_up_at = self.caught_up_at.max(Some(now));
     }
@@ -126,17 +125,17 @@ impl FollowerProgress {
         self.caught_up_at.is_some_and(|at| now.since(at) <= lag_max)
     }
 
-    /// The broker epoch of its fetches.
+    /// Returns the broker epoch of the follower's fetches.
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.broker_epoch
     }
 
-    /// Whether the follower has the records at and behind an offset, as far as there are any.
+    /// Whether `offset` is between the follower's log start offset and its durable offset, inclusive.
     pub fn holds(&self, offset: Offset) -> bool {
         self.log_start.is_some_and(|start| start <= offset) && self.durable.is_some_and(|end| offset <= end)
     }
 
-    /// Everything below is durable at the follower, as acknowledged in this leader epoch.
+    /// Returns the follower's durable offset, as acknowledged in this leader epoch.
     pub fn durable(&self) -> Option<Offset> {
         self.durable
     }

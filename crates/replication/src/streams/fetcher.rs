@@ -1,4 +1,4 @@
-//! All of this broker's streams to the leaders it follows: which partition is on which of them.
+//! Manages this broker's replication streams to its leaders, and assigns each followed partition to one of them.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -16,8 +16,8 @@ use super::ports::{FollowerPartitions, LocalBroker};
 use super::stream_state::Lane;
 use crate::exchange::{Followers, Following};
 
-/// Follows leaders: one connection to each, on it one stream for replicas in the ISR and one for
-/// those that catch up. Dropping it ends all of them.
+/// The follower side of replication. It keeps one connection to each leader, with one stream for in-sync replicas and
+/// one for replicas that are catching up. Dropping it closes all streams.
 pub struct FetcherManager {
     shared: Arc<Shared>,
     _stop: DropGuard,
@@ -45,8 +45,8 @@ struct Places {
     serial: u64,
 }
 
-/// The lanes to one leader. The queues are unbounded: what stands in them is bounded by the changes of
-/// roles in the metadata, and they are emptied by tasks that never wait for a disk.
+/// The command queues of the two lanes to one leader. They are unbounded, because only role changes in the metadata
+/// fill them, and the tasks that drain them never wait for a disk.
 struct Lanes {
     in_sync: mpsc::UnboundedSender<LaneCommand>,
     catching_up: mpsc::UnboundedSender<LaneCommand>,
@@ -56,7 +56,7 @@ struct Lanes {
 struct Place {
     leader: BrokerId,
     leader_epoch: LeaderEpoch,
-    /// As the metadata says.
+    /// Whether the metadata has the replica in the ISR.
     in_sync: bool,
     lane: Lane,
     serial: Serial,
@@ -67,7 +67,7 @@ impl Place {
         let Following {
             leader, leader_epoch, ..
         } = following;
-        // A replica at the high watermark is on the in-sync lane before the metadata says so.
+        // A replica that has reached the high watermark moves to the in-sync lane before it joins the ISR.
         let ahead = old.is_some_and(|old| old.lane == Lane::InSync && !old.in_sync && old.leader == leader);
         let lane = if following.in_sync || ahead {
             Lane::InSync
@@ -83,17 +83,17 @@ impl Place {
         }
     }
 
-    /// Whether both follow the same leadership.
+    /// Whether both have the same leader and leader epoch.
     fn same_as(&self, other: &Self) -> bool {
         (self.leader, self.leader_epoch) == (other.leader, other.leader_epoch)
     }
 }
 
 impl FetcherManager {
-    /// A manager whose tasks run on the current runtime.
+    /// Creates a manager whose tasks run on the current runtime.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// Panics outside a tokio runtime.
     pub fn new(local: Arc<dyn LocalBroker>, partitions: Arc<dyn FollowerPartitions>) -> Self {
         let stop = CancellationToken::new();
         let shared = Shared {
@@ -110,7 +110,7 @@ impl FetcherManager {
         }
     }
 
-    /// Leaders whose streams broke a moment ago, now and later.
+    /// Returns a live view of the leaders whose streams have just broken.
     pub fn lost_leaders(&self) -> LostLeaders {
         self.shared.lost.clone()
     }
@@ -195,7 +195,7 @@ impl Shared {
             return;
         };
         let mut places = shared.places.lock();
-        // A later assignment has the last word, wherever the lane wanted the earlier one to be.
+        // Ignore the request if the partition has been assigned again since.
         let place = places.partitions.get(&moved.partition).copied();
         if let Some(place) = place.filter(|place| place.serial == moved.serial) {
             let lane = from.other();
@@ -211,7 +211,7 @@ impl Lanes {
             Lane::InSync => &self.in_sync,
             Lane::CatchingUp => &self.catching_up,
         };
-        // Fails only when the lanes have been stopped, and nothing follows any more.
+        // This fails only after the lanes have been stopped.
         let _ = commands.send(command);
     }
 }

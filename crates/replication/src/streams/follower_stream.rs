@@ -1,5 +1,5 @@
-//! One lane to one leader: the task that keeps its stream open, hands what comes to the logs, and
-//! tells the leader how far they are.
+//! The task of one lane to one leader. It keeps the stream open, passes received batches to the logs, and acknowledges
+//! their progress to the leader.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,22 +25,22 @@ use super::wire::{News, partition_to_wire};
 use super::{HEARTBEAT, SILENCE};
 use crate::Now;
 
-/// Bytes of batches that a lane holds at most, and one batch more: less than a stream's HTTP/2 window,
-/// and both lanes together less than the connection's.
+/// The maximum bytes of batches that a lane holds, plus one batch. Each limit fits in a stream's HTTP/2 window, and
+/// both together fit in the connection's.
 const IN_SYNC_WINDOW_BYTES: u64 = 8 << 20;
 const CATCHING_UP_WINDOW_BYTES: u64 = 4 << 20;
-/// Messages between the task and the connection.
+/// The capacity of the message channel between the task and the connection.
 const CHANNEL_MESSAGES: usize = 4;
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
 const RECONNECT_MAX: Duration = Duration::from_secs(1);
-/// Failures to connect before one is a warning, and the rate of warnings after that.
+/// Every this many consecutive connection failures, one is logged as a warning.
 const QUIET_FAILURES: u32 = 5;
 
-/// Tells one assignment of a partition to a lane from another one of the same partition.
+/// A sequence number that distinguishes successive assignments of one partition to a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Serial(pub(super) u64);
 
-/// What a lane is told, in order.
+/// A command to a lane's task. Commands are processed in order.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum LaneCommand {
     /// Follow the partition in this epoch.
@@ -49,30 +49,30 @@ pub(super) enum LaneCommand {
         leader_epoch: LeaderEpoch,
         serial: Serial,
     },
-    /// Do not follow it here any more.
+    /// Stop following the partition on this lane.
     Unassign(TopicPartition),
     /// Whether the partition is to move to the other lane, as soon as that discards no batch in transit.
     SetMoving(TopicPartition, bool),
 }
 
-/// A lane's wish: the partition belongs on the other one.
+/// A lane's request to move a partition to the other lane.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Move {
     pub(super) partition: TopicPartition,
     pub(super) serial: Serial,
 }
 
-/// What a lane needs of its surroundings.
+/// The dependencies of a lane's task.
 pub(super) struct LaneContext {
     pub(super) lane: Lane,
     pub(super) link: Arc<Link>,
     pub(super) local: Arc<dyn LocalBroker>,
     pub(super) partitions: Arc<dyn FollowerPartitions>,
-    /// Called when a partition belongs on the other lane, after this one has let it go.
+    /// Called when a partition must move to the other lane, after this lane has released it.
     pub(super) on_move: Box<dyn Fn(Move) + Send + Sync>,
 }
 
-/// Work on a log that has ended.
+/// The result of a completed log operation.
 enum Done {
     Appended {
         partition: TopicPartition,
@@ -90,11 +90,11 @@ struct Connection {
     channel: Arc<LeaderChannel>,
     inbound: LeaderMessages,
     outbound: mpsc::Sender<FollowerMessage>,
-    /// The registration that it was opened under.
+    /// This broker's epoch when the stream was opened.
     epoch: BrokerEpoch,
 }
 
-/// Where the lane's stream stands.
+/// The connection state of a lane's stream.
 enum Stream {
     /// There is nothing to follow.
     Idle,
@@ -105,7 +105,7 @@ enum Stream {
     Up(Box<Connection>),
 }
 
-/// What woke the task.
+/// An event that wakes the lane's task.
 enum Event {
     Command(LaneCommand),
     Done(Done),
@@ -126,7 +126,7 @@ pub(super) struct LaneTask {
     assigned: HashMap<TopicPartition, (Serial, Option<Subscription>)>,
     under_way: UnderWay<Done>,
     failures: u32,
-    /// The connection takes no message at the moment.
+    /// Whether the outbound channel is full.
     full: bool,
 }
 
@@ -150,7 +150,7 @@ impl LaneTask {
         }
     }
 
-    /// Until the lane's owner is gone or `stop` is cancelled.
+    /// Runs until the command channel is closed or `stop` is cancelled.
     pub(super) async fn run(
         mut self,
         mut commands: mpsc::UnboundedReceiver<LaneCommand>,
@@ -174,7 +174,7 @@ impl LaneTask {
                 () = timer.no_later_than(deadline) => Event::Timer,
             };
             self.take(event);
-            // What else is there already goes into the same message to the leader.
+            // Drain the queued commands, so that they go into the same message to the leader.
             while let Ok(command) = commands.try_recv() {
                 self.take(Event::Command(command));
             }
@@ -206,7 +206,7 @@ impl LaneTask {
                 };
                 self.assigned.insert(partition, (serial, subscription));
                 self.state.assign(partition, leader_epoch);
-                // A leader that was given up may be back: the metadata has news about it.
+                // The metadata has named this leader again, so it may be back. Reconnect soon.
                 if let Stream::Down { retry_at } = &mut self.stream {
                     *retry_at = (*retry_at).min(Instant::now() + RECONNECT_MIN);
                 }
@@ -265,7 +265,7 @@ impl LaneTask {
         }
     }
 
-    /// Does what the state wants: work for the logs, moves, a connection, a message.
+    /// Carries out what the state machine requests: log operations, lane changes, connecting and sending.
     fn advance(&mut self) {
         let now = self.now();
         while let Some(work) = self.state.take_work() {
@@ -277,7 +277,7 @@ impl LaneTask {
             }
         }
         if self.state.is_empty() {
-            // The stops of the last partitions need no telling: the stream ends.
+            // Closing the stream makes stop messages for the last partitions unnecessary.
             self.stream = Stream::Idle;
             self.state.disconnected();
             return;
@@ -440,7 +440,7 @@ impl LaneTask {
     }
 }
 
-/// The next event of the stream itself. Cancel-safe: nothing is taken before it is returned.
+/// Waits for the next event of the stream itself. It is cancel-safe: no event is consumed unless it is returned.
 async fn next_event(stream: &mut Stream, full: bool) -> Event {
     match stream {
         Stream::Idle => std::future::pending().await,
@@ -451,7 +451,7 @@ async fn next_event(stream: &mut Stream, full: bool) -> Event {
         Stream::Opening(opening) => Event::Opened(opening.await),
         Stream::Up(connection) => tokio::select! {
             message = connection.inbound.message() => Event::Message(message),
-            // A closed channel has room too: the stream's end comes by `inbound`.
+            // A closed channel also resolves this. The end of the stream is reported by `inbound`.
             _ = connection.outbound.reserve(), if full => Event::RoomToSend,
         },
     }

@@ -1,4 +1,4 @@
-//! The leader's side on the internal port: the `Replication` service, one task a stream.
+//! The leader's `Replication` service on the internal port, with one task per stream.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,19 +25,19 @@ use super::wire::{Fetch, News, WireError, partition_from_wire};
 use super::{HEARTBEAT, SILENCE};
 use crate::exchange::{FetchVerdict, FollowerCondition, FollowerFetch, Leading, ReplicaRead};
 
-/// No more is read ahead while so many bytes wait to be sent.
+/// The task starts no more reads while this many bytes wait to be sent.
 const OUTBOX_BYTES: usize = 2 << 20;
-/// No more is taken from a follower, and half of it no more is said of one's own accord, while so much
-/// news waits: a follower that speaks and does not listen cannot fill the leader's memory.
+/// The task stops reading the follower's messages while this many updates wait to be sent, and stops producing its own
+/// updates at half of that. A follower that sends but does not read therefore cannot exhaust the leader's memory.
 const OUTBOX_NEWS: usize = 1 << 17;
-/// Reads of different partitions that run side by side.
+/// The maximum number of concurrent reads, each for a different partition.
 const READS_MAX: usize = 8;
-/// Messages between the task and the connection.
+/// The capacity of the message channel between the task and the connection.
 const CHANNEL_MESSAGES: usize = 2;
-/// A follower hears its leader's silence first; the leader only cleans up.
+/// The leader's timeout for a silent follower. The follower times out first, so this only cleans up.
 const FOLLOWER_SILENCE: Duration = SILENCE.saturating_mul(2);
 
-/// Answers followers.
+/// The gRPC service that serves replication streams to followers.
 #[derive(Clone)]
 pub struct LeaderService {
     local: Arc<dyn LocalBroker>,
@@ -52,7 +52,7 @@ impl std::fmt::Debug for LeaderService {
 }
 
 impl LeaderService {
-    /// A service whose streams end when `stop` is cancelled.
+    /// Creates a service whose streams end when `stop` is cancelled.
     pub fn new(
         local: Arc<dyn LocalBroker>,
         partitions: Arc<dyn LeaderPartitions>,
@@ -65,7 +65,7 @@ impl LeaderService {
         }
     }
 
-    /// The follower that a stream's first message introduces.
+    /// Validates the hello in a stream's first message, and returns the follower that it identifies.
     fn greet(&self, first: &FollowerMessage) -> Result<Follower, Status> {
         let hello = first
             .hello
@@ -88,19 +88,19 @@ impl LeaderService {
     }
 }
 
-/// One incarnation of a broker, on the other end of a stream.
+/// The broker incarnation at the other end of a stream.
 #[derive(Clone, Copy, Debug)]
 struct Follower {
     id: BrokerId,
     epoch: BrokerEpoch,
     tells_log_start: bool,
     can_leave_elr: bool,
-    /// What it follows over this stream is not in sync.
+    /// Whether this stream is the follower's lane for replicas that are catching up.
     catching_up: bool,
 }
 
 impl Follower {
-    /// Whether it is the incarnation that the metadata knows.
+    /// Checks the follower's broker epoch against the metadata.
     fn check(self, image: &ClusterImage) -> Result<(), Status> {
         let Self { id, epoch, .. } = self;
         match image.brokers.get(&id) {
@@ -109,7 +109,7 @@ impl Follower {
                 "broker {id} presents epoch {epoch}, which a registration in epoch {} has ended",
                 known.epoch
             ))),
-            // This broker's metadata lags: the same greeting will fit in a moment.
+            // This broker's metadata lags, so the same hello will succeed shortly.
             _ => Err(Status::unavailable(format!(
                 "broker {id} in epoch {epoch} is not known here yet"
             ))),
@@ -158,7 +158,7 @@ impl Replication for LeaderService {
                 Ok(()) => tracing::debug!(follower = %follower.id, "replication stream ended"),
                 Err(status) => {
                     tracing::info!(follower = %follower.id, reason = status.message(), "replication stream ended");
-                    // A follower that does not read does not hear why.
+                    // A follower that is not reading does not get the reason.
                     let _ = outbound.try_send(Err(status));
                 }
             }
@@ -167,7 +167,7 @@ impl Replication for LeaderService {
     }
 }
 
-/// The view of one follower on the partitions.
+/// The leader's partitions, as seen by one follower's stream.
 struct View {
     follower: Follower,
     partitions: Arc<dyn LeaderPartitions>,
@@ -227,15 +227,15 @@ struct StreamTask {
     outbox: Outbox,
     heard: Instant,
     sent: Instant,
-    /// When partitions that keep to a rate are looked at again, where there are any.
+    /// The time at which throttled partitions are checked again, if there are any.
     resume_at: Option<Instant>,
-    /// One, from when a rate is reached until the stream is idle: reads that begin together all pass the rate, and their burst
-    /// stands before producers' flushes at the follower.
+    /// The limit on concurrent reads. It is one from the time a throttle is hit until the stream is idle. Reads that
+    /// start together would all pass the throttle, and their burst would delay producers' flushes on the follower.
     reads_max: usize,
 }
 
 impl StreamTask {
-    /// Until the follower ends the stream, or an error ends it.
+    /// Runs until the follower closes the stream or an error occurs.
     async fn run(
         mut self,
         first: FollowerMessage,
@@ -272,7 +272,7 @@ impl StreamTask {
         }
     }
 
-    /// When something is due without anything happening.
+    /// Returns the time of the next timer event.
     fn next_deadline(&self) -> Option<Instant> {
         let heartbeat = self.outbox.is_empty().then(|| self.sent + HEARTBEAT);
         let silence = Some(self.heard + FOLLOWER_SILENCE);
@@ -320,7 +320,8 @@ impl StreamTask {
         Ok(())
     }
 
-    /// Before the state first looks at a new conversation's partition, so that no move is missed.
+    /// Subscribes to a new session's partition before the state machine first reads its offsets, so that no change is
+    /// missed.
     fn subscribe(&mut self, partition: TopicPartition) {
         if self.state.contains(partition) && !self.subscriptions.contains_key(&partition) {
             let listener = Arc::clone(&self.moved);
@@ -350,7 +351,7 @@ impl StreamTask {
         self.say(news);
     }
 
-    /// Has the state give its orders, as far as there is room for what they bring.
+    /// Carries out the state machine's actions while the read limit and the outbox have capacity.
     fn serve(&mut self) {
         while self.reads.len() < self.reads_max
             && self.outbox.bytes() < OUTBOX_BYTES

@@ -25,23 +25,23 @@ pub(super) struct LeaderChannel {
     pub(super) last_read: LastRead,
 }
 
-/// Why there is no connection to a leader.
+/// The reason why a leader cannot be connected to.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkError {
     /// The metadata does not know the broker.
     #[error("broker {0} is not registered")]
     NotRegistered(BrokerId),
-    /// The metadata's address is none.
+    /// The address in the metadata is invalid.
     #[error("{address:?} is not an address: {source}")]
     Address {
-        /// What the broker registered.
+        /// The address that the broker registered.
         address: String,
-        /// What is wrong with it.
+        /// The parse error.
         source: tonic::transport::Error,
     },
 }
 
-/// Connects to a leader wherever the metadata says that it is.
+/// The connection to one leader, at the address that the metadata gives.
 #[derive(Debug)]
 pub(super) struct Link {
     leader: BrokerId,
@@ -64,12 +64,12 @@ impl Link {
         self.leader
     }
 
-    /// Notes that a stream is up.
+    /// Records that a stream is connected.
     pub(super) fn found(&self) {
         self.lost.found(self.leader);
     }
 
-    /// Notes that a stream that was up broke.
+    /// Records that a connected stream has broken.
     pub(super) fn lost(&self) {
         self.lost.lost(self.leader);
     }
@@ -81,7 +81,7 @@ impl Link {
             .take_if(|current| Arc::ptr_eq(current, silent));
     }
 
-    /// The connection, which is made, and made again, when it is needed.
+    /// Returns the channel to the leader. A new one is created if there is none or the address has changed.
     pub(super) fn channel(&self, image: &ClusterImage) -> Result<Arc<LeaderChannel>, LinkError> {
         let address = image
             .brokers

@@ -1,8 +1,8 @@
-//! Leaders whose streams broke a moment ago: probably dead, and about to be replaced.
+//! Tracks leaders whose streams have just broken. They are probably dead and about to be replaced.
 //!
-//! A follower notices the death of a leader's process before anybody has told it: the connection is
-//! reset. For a moment its metadata still names the dead leader; who answers clients from it may want to
-//! wait that moment.
+//! A follower is the first to notice that a leader's process has died, because the connection is reset. Its metadata
+//! still names the dead leader for a short time. Code that responds to clients from that metadata can wait for the
+//! election.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -10,32 +10,32 @@ use parking_lot::Mutex;
 use protocol::BrokerId;
 use tokio::time::Instant;
 
-/// For so long after the break a leader counts as lost. An election after a crash takes tens of
-/// milliseconds; a leader that is merely out of reach keeps its place, and nobody waits for it twice.
+/// How long a leader counts as lost after its stream breaks. An election after a crash takes tens of milliseconds. A
+/// leader that is only unreachable stays the leader, so requests must not keep waiting for it.
 pub const LOST_FOR: Duration = Duration::from_millis(300);
 
-/// Who was lost, and when. A clone is a handle to the same notes.
+/// The leaders whose streams are broken, and when each broke. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct LostLeaders(Arc<Mutex<HashMap<BrokerId, Instant>>>);
 
 impl LostLeaders {
-    /// The moment until which `leader` counts as lost; `None` where it does not (any more).
+    /// Returns the time until which `leader` counts as lost, or `None` if it does not.
     pub fn lost_until(&self, leader: BrokerId) -> Option<Instant> {
         let until = *self.0.lock().get(&leader)? + LOST_FOR;
         (until > Instant::now()).then_some(until)
     }
 
-    /// When the stream to `leader` broke; `None` where it is up, or never was.
+    /// Returns when the stream to `leader` broke, or `None` if it is connected or never was.
     pub fn lost_since(&self, leader: BrokerId) -> Option<Instant> {
         self.0.lock().get(&leader).copied()
     }
 
-    /// A stream to `leader` that was up broke.
+    /// Records that a connected stream to `leader` has broken.
     pub(super) fn lost(&self, leader: BrokerId) {
         self.0.lock().insert(leader, Instant::now());
     }
 
-    /// A stream to `leader` is up.
+    /// Records that a stream to `leader` is connected.
     pub(super) fn found(&self, leader: BrokerId) {
         self.0.lock().remove(&leader);
     }

@@ -1,8 +1,8 @@
-//! Replication streams: how a follower's log becomes a copy of its leader's.
+//! Replication streams, which copy a leader's log to its followers.
 //!
-//! [`LeaderService`] answers followers on the internal port, [`FetcherManager`] holds this broker's
-//! streams to the leaders it follows. Both are thin: what is sent and believed is decided by
-//! [`stream_state`], what is acknowledged by the partitions themselves.
+//! [`LeaderService`] serves followers on the internal port, and [`FetcherManager`] holds this broker's streams to its
+//! leaders. Both are thin shells. [`stream_state`] decides which messages are sent and accepted, and the partitions
+//! decide what is acknowledged.
 
 use std::time::Duration;
 
@@ -31,14 +31,14 @@ pub use leader_stream::LeaderService;
 pub use lost_leaders::{LOST_FOR, LostLeaders};
 pub use ports::{FollowerPartitions, LeaderPartitions, LocalBroker, Subscription};
 
-/// How often each side lets the other hear from it at least.
+/// The heartbeat interval: the longest time for which either side of a stream sends nothing.
 pub const HEARTBEAT: Duration = crate::sweep::TICK;
-/// A follower gives a stream up after so long without a byte from the leader.
+/// The time without a byte from the leader after which a follower closes the stream.
 pub const SILENCE: Duration = Duration::from_secs(3);
-/// HTTP/2 flow-control window of one stream, in bytes, for both ends. Credit is what bounds a stream;
-/// the window must not stop it earlier.
+/// The HTTP/2 flow-control window of one stream, in bytes, for both ends. The follower's credit limits a stream, so the
+/// window must not be the tighter limit.
 pub const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 /// HTTP/2 flow-control window of one connection, in bytes, for both ends: both lanes fit in it.
 pub const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-/// The largest HTTP/2 frame that a follower takes, in bytes: a batch of the usual `max.message.bytes` comes in one.
+/// The largest HTTP/2 frame that a follower accepts, in bytes. A batch of the default `max.message.bytes` fits in one.
 pub const FRAME_BYTES: u32 = 2 << 20;

@@ -1,4 +1,4 @@
-//! One partition in memory, at its leader and at its one follower: what the streams' tests replicate.
+//! An in-memory model of one partition with a leader and one follower, for the stream tests.
 
 use bytes::Bytes;
 use protocol::batch::{BatchBuilder, BatchHeader, Batches};
@@ -10,7 +10,7 @@ use crate::exchange::{FetchVerdict, FollowerFetch, Following, Leading, Position,
 /// A record: the epoch it was appended in and a value that no other record has.
 pub(crate) type Record = (LeaderEpoch, i64);
 
-/// What a read for the follower was allowed by.
+/// The state of the leader's log at the time when a read for the follower was validated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Judged {
     generation: u64,
@@ -21,12 +21,12 @@ pub(crate) struct Judged {
 /// One partition of the leader and its one follower.
 #[derive(Debug, Default)]
 pub(crate) struct Model {
-    /// The leader's epoch, and the one that the follower has heard of.
+    /// The leader's epoch, and the latest epoch that the follower knows.
     pub(crate) epoch: LeaderEpoch,
     pub(crate) follower_epoch: LeaderEpoch,
-    /// Counts cuts of the leader's log: it was deposed, or another one leads.
+    /// The number of truncations of the leader's log, each caused by a leader change.
     pub(crate) generation: u64,
-    /// A fault: reads return what the log has by now, and the follower takes records of any epoch.
+    /// An injected bug: reads ignore truncations, and the follower accepts records of any epoch.
     pub(crate) is_careless: bool,
     pub(crate) leader: Vec<Record>,
     pub(crate) leader_start: usize,
@@ -36,10 +36,10 @@ pub(crate) struct Model {
     pub(crate) durable: usize,
     pub(crate) follower_high_watermark: usize,
     pub(crate) appends_refused: usize,
-    /// The follower's disk had no room the last time, and what the leader was told of that.
+    /// Whether the follower's disk was full at the last append, and what the leader was told about it.
     pub(crate) lacks_room: bool,
     pub(crate) told_to_lack_room: bool,
-    /// No records are to be copied for now, by the leader's rate or by the follower's.
+    /// Whether the leader's throttle, or the follower's, currently pauses replication.
     pub(crate) leader_throttles: bool,
     pub(crate) follower_throttles: bool,
 }
@@ -64,7 +64,7 @@ impl Model {
         }
     }
 
-    /// What the follower's side sees of it.
+    /// Returns the follower's view of the partition.
     pub(crate) fn following(&self, leader: BrokerId) -> Following {
         Following {
             leader,
@@ -76,7 +76,7 @@ impl Model {
         }
     }
 
-    /// What the leader's side sees of it.
+    /// Returns the leader's view of the partition.
     pub(crate) fn positions(&self) -> Leading {
         Leading {
             leader_epoch: self.epoch,
@@ -114,8 +114,8 @@ impl Model {
         })
     }
 
-    /// Another leader was elected, which had everything committed and not the `lost` last of the rest, and has written
-    /// this value. The follower has not heard of it.
+    /// Elects a new leader that has all committed records but lacks the last `lost` uncommitted ones, and that appends
+    /// `value`. The follower does not know about it yet.
     pub(crate) fn elect(&mut self, lost: usize, value: i64) {
         let keep = self.leader.len().saturating_sub(lost).max(self.high_watermark);
         self.leader.truncate(keep);
@@ -130,7 +130,7 @@ impl Model {
         self.lacks_room = false;
     }
 
-    /// Whether a read for the follower is allowed, and by what.
+    /// Validates a read for the follower.
     pub(crate) fn judge(&self, order: &ReadOrder) -> Result<Judged, ErrorCode> {
         if order.leader_epoch != self.epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
@@ -145,7 +145,7 @@ impl Model {
         })
     }
 
-    /// The disk's answer to a read that was allowed.
+    /// Performs a validated read.
     pub(crate) fn read(&self, order: &ReadOrder, judged: Judged) -> ReplicaRead {
         let from = order.from.get() as usize;
         let is_same = judged.generation == self.generation || self.is_careless;
@@ -220,7 +220,7 @@ impl Model {
         if leader_epoch != self.follower_epoch || self.follower.len() >= start {
             return false;
         }
-        // What lies below the leader's start is gone there; the model fills it in so that offsets stay
+        // The leader has deleted the records below its log start. The model fills them in, so that offsets stay
         // indexes.
         self.follower = self.leader[..start].to_vec();
         self.follower_start = start;
@@ -241,13 +241,13 @@ impl Model {
         self.follower_high_watermark = self.follower_high_watermark.max(told);
     }
 
-    /// Whether everything is replicated, committed, and known to be.
+    /// Whether all records are replicated and committed, and the follower knows the high watermark.
     pub(crate) fn is_settled(&self) -> bool {
         self.leader == self.follower && self.follower_high_watermark == self.leader.len()
     }
 
-    /// What is committed is at the follower, on disk, and the same; and where both logs have the same record, they have
-    /// the same history before it.
+    /// Asserts that committed records are durable and identical on the follower, and that two logs with the same record
+    /// have the same history before it.
     pub(crate) fn assert_invariants(&self) {
         let mut both = self.leader.iter().zip(&self.follower);
         let common = both.rposition(|(leads, follows)| leads == follows);

@@ -1,4 +1,4 @@
-//! The set of partitions that have moved since a stream's task last looked.
+//! The set of partitions that have changed since a stream's task last checked.
 
 use std::collections::HashSet;
 
@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use crate::exchange::ProgressListener;
 
-/// Gathers moves from disk threads and wakes the one task that waits for them.
+/// Collects change notifications from disk threads, and wakes the stream's task.
 #[derive(Debug, Default)]
 pub(super) struct Moved {
     partitions: Mutex<HashSet<TopicPartition>>,
@@ -16,12 +16,12 @@ pub(super) struct Moved {
 }
 
 impl Moved {
-    /// What has moved since the last call.
+    /// Returns the partitions that have changed since the last call.
     pub(super) fn take(&self) -> HashSet<TopicPartition> {
         std::mem::take(&mut *self.partitions.lock())
     }
 
-    /// Waits until something has moved. Only one task may wait.
+    /// Waits until a partition has changed. Only one task may wait.
     pub(super) async fn wait(&self) {
         self.wake.notified().await;
     }
@@ -30,7 +30,7 @@ impl Moved {
 impl ProgressListener for Moved {
     fn progressed(&self, partition: TopicPartition) {
         if self.partitions.lock().insert(partition) {
-            // Stores a permit where nobody waits yet: a move between `take` and `wait` is not lost.
+            // This stores a permit if no task is waiting, so a change between `take` and `wait` is not lost.
             self.wake.notify_one();
         }
     }

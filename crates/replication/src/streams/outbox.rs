@@ -1,4 +1,4 @@
-//! News that waits to be sent to a follower, packed into messages.
+//! Packs the partition updates that wait to be sent to a follower into messages.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,21 +8,22 @@ use tokio::time::Instant;
 
 use super::wire::{Content, News};
 
-/// A message to a follower is closed when it has so many bytes of batches.
+/// The maximum bytes of batches that are packed into one message.
 const MESSAGE_BYTES: usize = 1 << 20;
-/// Or when it has so much news.
+/// The maximum number of partition updates in one message.
 const MESSAGE_NEWS: usize = 4_096;
-/// How long positions alone wait for a message to go with. Every commit moves the high watermark and no producer waits for a
-/// follower to know it: sent at once, it would be every third message. Consumers at a follower see a record so much later.
+/// How long updates without batches wait for a message to share. Every commit advances the high watermark, and no
+/// producer waits for a follower to learn it. Sent immediately, such updates would be every third message. Consumers
+/// that fetch from a follower see records up to this much later.
 const LINGER: Duration = Duration::from_millis(5);
 
-/// News leaves in the order in which it came.
+/// The queue of messages to one follower. Updates are sent in the order in which they were added.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     messages: VecDeque<(LeaderMessage, usize)>,
     bytes: usize,
     news: usize,
-    /// Set only while there is news, and all of it is positions.
+    /// Set only while the queue is not empty and all its updates carry only offsets.
     lingers_until: Option<Instant>,
 }
 
@@ -41,12 +42,12 @@ impl Outbox {
         self.lingers_until
     }
 
-    /// Of the batches that wait.
+    /// Returns the total size of the queued batches.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// How many pieces of news wait.
+    /// Returns the number of queued updates.
     pub(super) fn news(&self) -> usize {
         self.news
     }

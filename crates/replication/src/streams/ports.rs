@@ -1,5 +1,5 @@
-//! What the streams need of the rest of the broker: its identity, the partitions that it leads and
-//! the partitions that it follows.
+//! The traits through which streams reach the rest of the broker: its identity, the partitions that it leads and the
+//! partitions that it follows.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -21,19 +21,19 @@ use crate::exchange::{
 /// Ends a subscription when it is dropped.
 pub type Subscription = Box<dyn Any + Send + Sync>;
 
-/// Who this broker is.
+/// This broker's identity, for the stream handshake.
 pub trait LocalBroker: Send + Sync {
-    /// The greeting for the broker `expected`.
+    /// Returns the hello to send to broker `expected`.
     fn hello(&self, expected: BrokerId) -> InternalHello;
 
-    /// Whether a peer's greeting fits: the same cluster and protocol version, and meant for this node.
-    /// The refusal names the difference.
+    /// Validates a peer's hello. It must have the same cluster id and protocol version, and be addressed to this node.
+    /// The error names the mismatch.
     fn check(&self, hello: &InternalHello) -> Result<(), Status>;
 
     /// The epoch of the current registration; `None` before the first.
     fn epoch(&self) -> Option<BrokerEpoch>;
 
-    /// The way to other nodes.
+    /// Returns the dialer for connections to other nodes.
     fn dialer(&self) -> Dialer {
         Dialer::plain()
     }
@@ -41,10 +41,10 @@ pub trait LocalBroker: Send + Sync {
 
 /// The partitions that this broker leads.
 pub trait LeaderPartitions: Send + Sync {
-    /// The metadata as the partitions know it.
+    /// Returns the metadata image that the partitions use.
     fn image(&self) -> Arc<ClusterImage>;
 
-    /// A follower's fetch, as its acknowledgement.
+    /// Handles a follower's fetch, which is also its acknowledgement.
     fn fetch(
         &self,
         from: BrokerId,
@@ -53,7 +53,7 @@ pub trait LeaderPartitions: Send + Sync {
         fetch: &FollowerFetch,
     ) -> Result<FetchVerdict, ErrorCode>;
 
-    /// What a follower says of itself, before the fetch that it comes with.
+    /// Handles a follower's status report, before the fetch that carries it.
     fn hear_condition(
         &self,
         from: BrokerId,
@@ -62,7 +62,7 @@ pub trait LeaderPartitions: Send + Sync {
         condition: FollowerCondition,
     );
 
-    /// A follower's report of its compaction, before the fetch that carries it.
+    /// Handles a follower's compaction report, before the fetch that carries it.
     fn on_compaction(
         &self,
         _from: BrokerId,
@@ -72,27 +72,27 @@ pub trait LeaderPartitions: Send + Sync {
     ) {
     }
 
-    /// Where the partition stands, read as of one leader epoch.
+    /// Returns the leader's offsets, all from the same leader epoch.
     fn positions(&self, partition: TopicPartition) -> Result<Leading, ErrorCode>;
 
-    /// How long no records of the partition are sent to a follower that is catching up, because its copy keeps to a
-    /// rate; zero: they are.
+    /// Returns how long the throttle delays the partition's records for a follower that is catching up. Zero means no
+    /// delay.
     fn throttled_for(&self, _follower: BrokerId, _partition: TopicPartition) -> Duration {
         Duration::ZERO
     }
 
-    /// For how many of a stream's partitions one heartbeat counts.
+    /// Returns how many of a stream's `partitions` partitions one heartbeat applies to.
     fn share_of_heartbeat(&self, partitions: usize) -> usize {
         partitions
     }
 
-    /// So many bytes were read to be sent to a follower that is catching up.
+    /// Counts bytes that were read for a follower that is catching up against the throttle.
     fn sent(&self, _follower: BrokerId, _partition: TopicPartition, _bytes: u64) {}
 
-    /// Reads for a follower. Dropping the future gives the read up.
+    /// Reads batches for a follower. Dropping the future abandons the read.
     fn read(&self, order: ReadOrder) -> BoxFuture<'static, Result<ReplicaRead, ErrorCode>>;
 
-    /// Has the listener told of every move of the partition that concerns followers, from now on.
+    /// Subscribes the listener to every change of the partition that followers need to know.
     fn subscribe(
         &self,
         partition: TopicPartition,
@@ -102,17 +102,17 @@ pub trait LeaderPartitions: Send + Sync {
 
 /// The partitions that this broker follows.
 pub trait FollowerPartitions: FollowerView + Send + Sync {
-    /// The metadata as the partitions know it.
+    /// Returns the metadata image that the partitions use.
     fn image(&self) -> Arc<ClusterImage>;
 
-    /// Begins an append before it returns, so that the order of calls is the order of appends. The
-    /// future says whether it was made; dropping it changes nothing.
+    /// Queues an append before it returns, so that appends run in call order. The future reports whether it succeeded.
+    /// Dropping the future does not cancel the append.
     fn append(&self, append: AppendWork) -> BoxFuture<'static, bool>;
 
-    /// Truncates or restarts the log; the future, which must be driven, says whether it was done.
+    /// Truncates or restarts the log. The future must be polled, and reports whether that succeeded.
     fn mend(&self, work: MendWork) -> BoxFuture<'static, bool>;
 
-    /// Has the listener told of every move of the partition from now on.
+    /// Subscribes the listener to every change of the partition.
     fn subscribe(
         &self,
         partition: TopicPartition,

@@ -1,4 +1,4 @@
-//! The replica manager's partitions, as the streams reach them.
+//! Implements the streams' partition traits for the replica manager.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ impl LeaderPartitions for ReplicaManager {
         leader_epoch: LeaderEpoch,
         condition: FollowerCondition,
     ) {
-        // Where there is no replica, the fetch is refused for it.
+        // If there is no such replica, the fetch that follows reports the error.
         if let Ok(replica) = self.partition(partition) {
             replica.on_follower_condition(from, leader_epoch, condition);
         }

@@ -1,20 +1,20 @@
-//! What a replication stream knows and decides, without a socket, a disk or a clock.
+//! The pure state machines of a replication stream. They use no socket, disk or clock.
 //!
 //! ```text
 //!   follower                                                    leader
-//!   assign ──► fetch(generation g, position) ────────────────►  view.fetch: continue │ diverged │ refused
+//!   assign ──► fetch(generation g, position) ────────────────►  view.fetch: continue │ diverged │ rejected
 //!              append ◄──────────────── batches(g, previous) ◄─  reads while credit lasts
 //!              durable ──► fetch(g, position) ───────────────►  view.fetch: the high watermark moves
 //!              positions ◄───────────── positions(g) ◄─────────
 //! ```
 //!
-//! A *conversation* is what two brokers say about one partition under one generation. The follower
-//! opens it, and opens the next one, by a higher generation, whenever it cannot go on in the old one:
-//! another leader epoch, a truncation, a lost connection, an append that failed. Messages of an older
-//! generation are dropped on both sides: what was said before a truncation must not count after it.
+//! A *session* is the exchange between two brokers about one partition under one generation. The follower opens it. It
+//! opens a new one, with a higher generation, after a leader epoch change, a truncation, a lost connection or a failed
+//! append. Both sides drop messages of an older generation, because a message from before a truncation must not count
+//! after it.
 //!
-//! [`LeaderStream`] and [`FollowerStream`] each hold the conversations of one stream. They reach
-//! partitions through [`LeaderView`] and [`FollowerView`].
+//! [`LeaderStream`] and [`FollowerStream`] each hold the sessions of one stream. They reach partitions through
+//! [`LeaderView`] and [`FollowerView`].
 
 mod followed;
 mod follower;

@@ -1,11 +1,12 @@
-//! One timer for a loop whose deadlines move on with every message.
+//! A reusable timer for a loop whose deadline moves with every message.
 
 use std::pin::Pin;
 
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// A new `Sleep` in each turn of a loop is entered into the runtime's wheel and taken out again, under a lock, and may wake
-/// another thread. This one stays set while deadlines move further away, and so may go off early: look at the time then.
+/// A timer that stays armed while its deadline moves later. It may therefore fire early, and the caller must check the
+/// time. A new `Sleep` in each iteration would be added to and removed from the runtime's timer wheel under a lock, and
+/// could wake another thread.
 #[derive(Debug, Default)]
 pub(super) struct Timer(Option<Pin<Box<Sleep>>>);
 

@@ -1,11 +1,12 @@
-//! The futures that a stream's task waits for side by side.
+//! The set of futures that a stream's task awaits concurrently.
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 
-/// [`FuturesUnordered`] yields to the runtime whenever it has polled all of its members, and for a task that yields tokio wakes
-/// a second worker: with one append at a time, for each append. So one member is always there, and is never polled again.
+/// A [`FuturesUnordered`] that avoids needless yields. The plain type yields to the runtime whenever it has polled all
+/// of its futures, and tokio then wakes a second worker. With one append at a time, that happens for every append. This
+/// set always contains one pending future that is never polled again.
 pub(super) struct UnderWay<T>(FuturesUnordered<BoxFuture<'static, T>>);
 
 impl<T: Send + 'static> UnderWay<T> {
@@ -23,7 +24,7 @@ impl<T: Send + 'static> UnderWay<T> {
         self.0.len() - 1
     }
 
-    /// What the next one to end has brought. Cancel-safe.
+    /// Returns the output of the next future that completes. It is cancel-safe.
     pub(super) async fn next(&mut self) -> T {
         self.0.next().await.expect("one member never ends")
     }

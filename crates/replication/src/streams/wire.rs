@@ -1,5 +1,5 @@
-//! What travels on a replication stream, as types: a follower's fetch, a leader's news, and their
-//! translation from and to `proto/ottla/v1/replication.proto`. Sentinels (−1, 0) end here.
+//! The typed messages of a replication stream (a follower's fetch and a leader's update), and their conversion from and
+//! to `proto/ottla/v1/replication.proto`. Sentinel values (−1, 0) do not leave this module.
 
 use bytes::Bytes;
 use protocol::grpc::v1;
@@ -8,79 +8,79 @@ use storage::{CompactionProgress, RemovalBounds};
 
 use crate::exchange::{FollowerFetch, Position};
 
-/// A follower's fetch about one partition, within one conversation.
+/// A follower's fetch for one partition, within one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fetch {
     /// The partition.
     pub partition: TopicPartition,
-    /// The conversation; the follower begins another by a higher one.
+    /// The session's generation. A higher one opens a new session.
     pub generation: StreamGeneration,
-    /// What is fetched, and thereby acknowledged.
+    /// The follower's epoch and log position, which the fetch acknowledges.
     pub fetch: FollowerFetch,
-    /// The follower's disk takes no records at the moment.
+    /// Whether the follower's disk cannot accept records at the moment.
     pub lacks_room: bool,
-    /// The follower takes no records of the partition for now; positions are told all the same.
+    /// Whether the follower asks to pause this partition's records. Offsets are still sent.
     pub paused: bool,
     /// How far the follower has compacted.
     pub compaction: CompactionProgress,
 }
 
-/// What a leader says about one partition, within one conversation.
+/// A leader's message about one partition, within one session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct News {
     /// The partition.
     pub partition: TopicPartition,
-    /// The conversation that this belongs to; a follower drops news of another one.
+    /// The session's generation. A follower drops updates of any other generation.
     pub generation: StreamGeneration,
-    /// The leader epoch in which this was said.
+    /// The leader epoch in which the update was sent.
     pub leader_epoch: LeaderEpoch,
     /// The leader's high watermark.
     pub high_watermark: Offset,
-    /// The leader's first offset.
+    /// The leader's log start offset.
     pub log_start: Offset,
     /// Which markers and tombstones the follower may remove.
     pub removal: RemovalBounds,
-    /// What is new.
+    /// The update's body.
     pub content: Content,
 }
 
 /// The body of [`News`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// Only the positions are news.
+    /// The update carries only the leader's offsets.
     Positions,
     /// Whole batches that directly follow `previous`.
     Batches {
-        /// Where the follower's log must end for them to follow directly.
+        /// The offset at which the follower's log must end.
         previous: Offset,
-        /// Base offset of the first; above `previous` where compaction left a gap.
+        /// The first batch's base offset. It is above `previous` if compaction has left a gap.
         base: Offset,
-        /// The batches as they lie in the leader's log; never empty.
+        /// The batches as stored in the leader's log. Never empty.
         batches: Bytes,
     },
     /// The follower's (last epoch, log end) is not in the leader's log.
     Diverged {
         /// The largest epoch of the leader's log that is not above the follower's.
         epoch: Option<LeaderEpoch>,
-        /// Where it ends there; zero without an epoch.
+        /// That epoch's end offset on the leader, or zero if there is no epoch.
         end_offset: Offset,
     },
-    /// The conversation is over.
+    /// The leader has closed the session with this error.
     Over(ErrorCode),
 }
 
-/// A message that does not say what the protocol allows. The stream ends by it.
+/// A protocol violation in a message. It ends the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// A topic id that is not sixteen bytes.
     #[error("a topic id has {0} bytes instead of 16")]
     TopicId(usize),
-    /// A number that cannot be negative is.
+    /// A field that must not be negative is negative.
     #[error("{field} is {value}, which cannot be")]
     Negative {
         /// The field's name in the .proto file.
         field: &'static str,
-        /// What it said.
+        /// The field's value.
         value: i64,
     },
     /// A position whose offsets contradict each other.
@@ -126,7 +126,7 @@ fn leader_epoch_from(value: i32) -> Result<LeaderEpoch, WireError> {
 }
 
 impl Fetch {
-    /// Checks a message's form.
+    /// Validates and converts a protobuf message.
     pub fn from_wire(message: &v1::PartitionFetch) -> Result<Self, WireError> {
         let (end, durable, start) = (
             message.log_end_offset,
@@ -162,7 +162,7 @@ impl Fetch {
         })
     }
 
-    /// The message.
+    /// Converts the fetch to its protobuf message.
     pub fn to_wire(self) -> v1::PartitionFetch {
         let position = self.fetch.position;
         v1::PartitionFetch {
@@ -183,7 +183,7 @@ impl Fetch {
 }
 
 impl News {
-    /// Checks a message's form. What it carries as batches is not looked into here.
+    /// Validates and converts a protobuf message. The batches are not inspected here.
     pub fn from_wire(message: v1::PartitionData) -> Result<Self, WireError> {
         let content = if message.error != 0 {
             let code = i16::try_from(message.error).ok().and_then(ErrorCode::from_code);
@@ -219,7 +219,7 @@ impl News {
         })
     }
 
-    /// The message.
+    /// Converts the update to its protobuf message.
     pub fn into_wire(self) -> v1::PartitionData {
         let mut message = v1::PartitionData {
             topic_id: topic_id_of(self.partition),
@@ -255,7 +255,7 @@ impl News {
         message
     }
 
-    /// Bytes of batches: what counts against a follower's credit.
+    /// Returns the size of the batches, which counts against the follower's credit.
     pub fn batch_bytes(&self) -> usize {
         match &self.content {
             Content::Batches { batches, .. } => batches.len(),
@@ -264,7 +264,7 @@ impl News {
     }
 }
 
-/// Names a partition in a message.
+/// Converts a partition to its protobuf message.
 pub fn partition_to_wire(partition: TopicPartition) -> v1::StreamPartition {
     v1::StreamPartition {
         topic_id: topic_id_of(partition),
@@ -272,7 +272,7 @@ pub fn partition_to_wire(partition: TopicPartition) -> v1::StreamPartition {
     }
 }
 
-/// Reads a partition's name from a message.
+/// Converts a protobuf message to a partition.
 pub fn partition_from_wire(message: &v1::StreamPartition) -> Result<TopicPartition, WireError> {
     partition_from(&message.topic_id, message.partition)
 }

@@ -1,9 +1,9 @@
-//! One move of a replica to another log directory.
+//! The task that moves one replica to another log directory.
 //!
-//! It fills the future log while the replica works on, then holds the replica, takes the rest, has the
-//! controller note the new directory, swaps the logs, and lets go. From the controller's word to the swap
-//! nothing is appended: whenever the process ends, the directory that the metadata names has everything. So
-//! an outcome that is unknown is asked for again, and the replica waits.
+//! It fills the future log while the replica stays in use. It then pauses the replica, copies the remaining records,
+//! has the controller record the new directory, swaps the logs, and resumes the replica. Nothing is appended between
+//! the controller's decision and the swap. The directory that the metadata names therefore has all records, whenever
+//! the process stops. For the same reason, a request with an unknown outcome is retried while the replica stays paused.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,27 +16,27 @@ use super::{ReplicaManager, Signals};
 use crate::moving::{MoveError, Progress, settle, take_step};
 use crate::{AssignError, Partition, disk::DiskBusy};
 
-/// Before another attempt where space, descriptors or disk threads lack.
+/// The delay before a retry when disk space, file descriptors or disk threads are exhausted.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Before the controller is asked again, while the replica waits.
+/// The delay before a request to the controller is retried. The replica stays paused in the meantime.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
-/// Chunks that are copied between two flushes of the copy: what is not durable when the replica comes to rest
-/// has to be waited for then.
+/// The number of chunks copied between two flushes of the future log. It limits how much must be flushed while the
+/// replica is paused.
 const CHUNKS_PER_FLUSH: u32 = 64;
-/// A move that keeps to its rate looks this often whether that is another one by now.
+/// How often a throttled move checks whether the rate limit has changed.
 const RATE_LOOK: Duration = Duration::from_millis(200);
 
-/// Why a move's task ends.
+/// The reason why a move's task ends.
 #[derive(Debug)]
 enum MoveEnd {
-    /// The replica lies in the new directory.
+    /// The replica is in the new directory.
     Moved,
-    /// It was called back, or the broker stops. The future log is whoever ended it's.
+    /// The move was cancelled, or the broker is stopping. The code that cancelled it is responsible for the future log.
     Called,
-    /// The metadata does not want the replica there: the future log goes.
+    /// The controller rejected the new directory. The future log is deleted.
     Refused(ErrorCode),
-    /// It cannot go on. The future log goes, for compaction would wait for it for ever; unless the replica has
-    /// failed too, and the future may be all that is left of it.
+    /// The move cannot continue. The future log is deleted, because compaction would wait for it forever. It is kept if
+    /// the replica has failed too, because it may then be the only remaining copy.
     Failed(MoveError),
 }
 
@@ -52,7 +52,7 @@ enum Assigned {
     Unknown,
 }
 
-/// One replica's move.
+/// The state of the task that moves one replica.
 pub(super) struct Move {
     pub(super) manager: Arc<ReplicaManager>,
     pub(super) replica: Arc<Partition>,
@@ -99,7 +99,7 @@ impl Move {
             let Ok(turn) = turn else {
                 return MoveEnd::Called;
             };
-            // Others have their turn during the pause.
+            // Other moves can use the permit during the pause.
             let pause = match self.fill(&mut unsynced).await {
                 Ok(Ok(())) if self.signals.cancel.is_cancelled() => return MoveEnd::Called,
                 Ok(Ok(())) => match self.swap().await {
@@ -118,7 +118,7 @@ impl Move {
         }
     }
 
-    /// Copies until only the last of it is missing, or not durable; or until the move is called back.
+    /// Copies until only a small remainder is missing or not durable, or until the move is cancelled.
     async fn fill(&self, unsynced: &mut u32) -> Result<Result<(), MoveError>, DiskBusy> {
         loop {
             if let Some(full) = self.future.full_disk() {
@@ -151,7 +151,7 @@ impl Move {
                     whole_chunk: true, ..
                 } => *unsynced += 1,
                 Progress::Cut => {}
-                // What came during the flush is not much.
+                // Flush once more. Few records arrive during that flush.
                 Progress::Copied { .. } | Progress::Same if *unsynced > 0 => {
                     *unsynced = CHUNKS_PER_FLUSH;
                 }
@@ -160,8 +160,8 @@ impl Move {
         }
     }
 
-    /// Waits until the rate allows more to be copied, or until the move is called back. Before each chunk: none is
-    /// waited for after the last, which leaves less to be copied with the replica at rest.
+    /// Waits until the rate limit allows another chunk, or until the move is cancelled. The wait comes before each
+    /// chunk and not after the last one, which leaves less to copy while the replica is paused.
     async fn keep_to_rate(&self) {
         while !self.signals.cancel.is_cancelled() {
             let owed = self.manager.moves.throttle.owed(Instant::now().into_std());
@@ -179,10 +179,10 @@ impl Move {
         }
     }
 
-    /// Takes the last step with the replica at rest. `None`: not now.
+    /// Pauses the replica and completes the move. Returns `None` if that must be retried later.
     async fn swap(&self) -> Option<MoveEnd> {
         let tp = self.replica.tp();
-        // Else the reconciler would tell of the old directory what is about to be told of the new one.
+        // Keep the reconciler from reporting the old directory while this task reports the new one.
         if !self.manager.telling.lock().insert(tp) {
             return None;
         }
@@ -221,8 +221,8 @@ impl Move {
                 return Some(MoveEnd::Refused(code));
             }
             Assigned::RejectedAfterUnknown(_) | Assigned::Unknown => {
-                // Nobody knows which directory the metadata names. Nothing may be appended to either until
-                // the next run has told.
+                // It is unknown which directory the metadata names. Neither log may be appended to until the next start
+                // has resolved that.
                 if !self.signals.abandon.is_cancelled() {
                     self.replica.storage_failed();
                 }
@@ -241,8 +241,8 @@ impl Move {
                 Some(MoveEnd::Moved)
             }
             Ok(Err(error)) => {
-                // Where the old directory failed nobody knows whether its log has its name still. The future
-                // has everything, and the metadata goes on naming it: the next run takes whichever it finds.
+                // If the old directory has failed, it is unknown whether its log was renamed. The future log has all
+                // records and the metadata still names its directory, so the next start uses whichever log it finds.
                 if before.has_failed() || self.assign(from).await != Assigned::Yes {
                     self.replica.storage_failed();
                 }
@@ -255,7 +255,7 @@ impl Move {
         }
     }
 
-    /// Has the controller note a directory, however long that takes.
+    /// Asks the controller to record the replica's directory, and retries until it responds.
     async fn assign(&self, directory: DirectoryId) -> Assigned {
         let Some(channel) = self.manager.shared.directory_channel() else {
             return Assigned::Yes;

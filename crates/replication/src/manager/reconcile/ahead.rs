@@ -1,4 +1,4 @@
-//! The logs of many new replicas are created together, before each gets its role.
+//! Creates the logs of new replicas in batches, before the replicas get their roles.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -8,7 +8,8 @@ use storage::{LogConfig, NewLog};
 
 use super::super::ReplicaManager;
 
-/// Logs that one disk thread creates at a time: a few tenths of a second, in which the others serve clients.
+/// The number of logs that one disk thread creates at a time. That takes a few tenths of a second, during which the
+/// other threads serve clients.
 pub(super) const BATCH: usize = 1024;
 
 impl ReplicaManager {
@@ -17,7 +18,7 @@ impl ReplicaManager {
         self.shared.logs.directory_of(tp).is_none() && !self.partitions.read().contains_key(&tp)
     }
 
-    /// [`storage::LogManager::create_ahead`] for those whose directories the metadata names.
+    /// Calls [`storage::LogManager::create_ahead`] for the partitions whose log directory the metadata names.
     pub(super) async fn create_ahead(
         &self,
         partitions: &[TopicPartition],
@@ -40,7 +41,7 @@ impl ReplicaManager {
             let logs = Arc::clone(&self.shared.logs);
             self.shared.run_for_metadata(move || logs.create_ahead(home, new))
         });
-        // That the disk threads have ended is told for each replica next.
+        // If the disk threads have stopped, the next step reports that for each replica.
         futures::future::join_all(created).await;
     }
 }

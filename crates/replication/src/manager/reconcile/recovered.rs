@@ -1,16 +1,15 @@
-//! Replicas whose logs did not open, and can be used now: they get their places back without a restart.
+//! Brings offline replicas back online, without a restart, once their logs are usable again.
 
 use protocol::TopicPartition;
 
 use super::super::{Hosted, ReplicaManager};
 
 impl ReplicaManager {
-    /// Brings those of the replicas in line with the metadata that are offline here although their logs can be used
-    /// again. Whoever watches [`ReplicaManager::failures`] hears of it: the controller may have nobody else who could
-    /// lead them.
+    /// Reconciles the offline replicas among `recovered`, whose logs are usable again. Watchers of
+    /// [`ReplicaManager::failures`] are notified, because the controller may have no other replica to elect.
     pub async fn replicas_recovered(&self, recovered: impl IntoIterator<Item = TopicPartition> + Send) {
         let applied = self.applying.lock().await;
-        // Before the first image nobody knows what is wanted here; with it, every log is looked at.
+        // The assignment is unknown before the first image, and applying that image checks every log.
         let (Some(my_epoch), Some(lease), false) = (applied.epoch, applied.lease, self.stop.is_cancelled())
         else {
             return;

@@ -1,24 +1,24 @@
-//! A queue of bytes in which large pieces are shared and small ones gathered.
+//! A byte queue that shares large buffers and coalesces small ones.
 
 use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// A smaller piece is copied: that costs less than a frame and a system call of its own, and a peer that sends single bytes
-/// takes no more memory than it has sent.
+/// Buffers smaller than this are copied. That is cheaper than a separate frame and system call, and a peer that sends
+/// single bytes uses no more memory than it has sent.
 pub(super) const SHARED_BYTES: usize = 32 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Chunks {
-    /// None is empty.
+    /// The completed chunks, none of which is empty.
     closed: VecDeque<Bytes>,
     closed_bytes: usize,
-    /// What follows them.
+    /// The bytes after the completed chunks.
     open: BytesMut,
 }
 
 impl Chunks {
-    /// Appends a piece.
+    /// Appends a buffer.
     pub(super) fn push(&mut self, piece: Bytes) {
         if piece.len() < SHARED_BYTES {
             self.open.extend_from_slice(&piece);
@@ -31,7 +31,7 @@ impl Chunks {
         self.closed.push_back(piece);
     }
 
-    /// The end, to write to.
+    /// Returns the end of the queue for writing.
     pub(super) fn end(&mut self) -> &mut impl BufMut {
         &mut self.open
     }
@@ -66,7 +66,7 @@ impl Buf for Chunks {
         self.open.advance(count);
     }
 
-    /// Copies only what lies in more than one chunk.
+    /// Copies only if the bytes span more than one chunk.
     fn copy_to_bytes(&mut self, len: usize) -> Bytes {
         match self.closed.front() {
             None => self.open.split_to(len).freeze(),

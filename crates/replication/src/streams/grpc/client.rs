@@ -1,4 +1,4 @@
-//! The follower's end of the call.
+//! The client side of the `Replicate` call, which the follower uses.
 
 use futures::{Stream, StreamExt};
 use http::header::{CONTENT_TYPE, TE};
@@ -16,14 +16,14 @@ use tower::ServiceExt;
 use super::PATH;
 use super::framing::Decoder;
 
-/// What a leader says.
+/// The stream of messages from a leader.
 #[derive(Debug)]
 pub(crate) struct LeaderMessages {
     body: Body,
     decoder: Decoder,
 }
 
-/// Opens a stream on which `messages` are said.
+/// Opens a replication stream and sends `messages` on it.
 pub(crate) async fn replicate(
     leader: Channel,
     messages: impl Stream<Item = FollowerMessage> + Send + 'static,
@@ -50,7 +50,7 @@ pub(crate) async fn replicate(
 }
 
 impl LeaderMessages {
-    /// The next one; `None` at the stream's end. Cancel-safe.
+    /// Returns the next message, or `None` at the end of the stream. It is cancel-safe.
     pub(crate) async fn message(&mut self) -> Result<Option<LeaderMessage>, Status> {
         loop {
             if let Some(message) = self.decoder.next()? {
@@ -70,7 +70,7 @@ impl LeaderMessages {
     }
 }
 
-/// A refusal stands in the trailers, or in the headers where nothing else was said.
+/// Checks the gRPC status. An error is in the trailers, or in the headers if the response has no body.
 fn check_status(headers: &HeaderMap) -> Result<(), Status> {
     match Status::from_header_map(headers) {
         Some(status) if status.code() != Code::Ok => Err(status),

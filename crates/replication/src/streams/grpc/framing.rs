@@ -1,4 +1,5 @@
-//! A leader's messages as gRPC frames them: a byte that says "not compressed", four of length, and protobuf.
+//! gRPC framing of a leader's messages: a compression flag of one byte, a length of four bytes, and the protobuf
+//! message.
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
@@ -8,16 +9,17 @@ use tonic::Status;
 
 use super::chunks::Chunks;
 
-/// What a leader's message may take, in bytes. Messages are packed to 1 MiB, but one batch is never
-/// split, and the limits on its size are the leader's and may have changed. Only its 32-bit length bounds it.
+/// The maximum size of a leader's message. Messages are packed up to 1 MiB, but a batch is never split. The leader's
+/// batch size limits may have changed, so only a batch's 32-bit length bounds it.
 const MESSAGE_BYTES: usize = i32::MAX as usize + (1 << 20);
 const PREFIX_BYTES: usize = 5;
 const UNCOMPRESSED: u8 = 0;
-/// The numbers of `LeaderMessage.data` and `PartitionData.batches`.
+/// The field numbers of `LeaderMessage.data` and `PartitionData.batches`.
 const DATA_FIELD: u32 = 1;
 const BATCHES_FIELD: u32 = 9;
 
-/// Appends a message. prost writes all but the batches, which come last in their part: protobuf allows any order.
+/// Encodes a message. prost writes every field except the batches, which are appended last in their partition's entry.
+/// Protobuf allows any field order.
 pub(super) fn encode(mut message: LeaderMessage, out: &mut Chunks) {
     out.end().put_u8(UNCOMPRESSED);
     out.end().put_u32(message.encoded_len() as u32);
@@ -38,11 +40,12 @@ fn begin_field(number: u32, len: usize, out: &mut Chunks) {
     encode_varint(len as u64, out.end());
 }
 
-/// Makes messages of frames, however they are cut. Memory grows with what has come, not with what a length promises.
+/// Reassembles messages from HTTP/2 frames of any size. Memory grows with the received bytes, not with a declared
+/// length.
 #[derive(Debug, Default)]
 pub(super) struct Decoder {
     received: Chunks,
-    /// The length of the message whose prefix has been taken.
+    /// The length of the message whose prefix has been consumed.
     awaited: Option<usize>,
 }
 
@@ -51,12 +54,12 @@ impl Decoder {
         self.received.push(frame);
     }
 
-    /// Whether a part of a message has come.
+    /// Whether an incomplete message is buffered.
     pub(super) fn is_within_message(&self) -> bool {
         self.awaited.is_some() || self.received.has_remaining()
     }
 
-    /// The next message, once all of it has come. After an error the stream is of no use.
+    /// Returns the next message once it is complete. After an error, the stream is unusable.
     pub(super) fn next(&mut self) -> Result<Option<LeaderMessage>, Status> {
         if self.awaited.is_none() && self.received.remaining() >= PREFIX_BYTES {
             self.awaited = Some(self.take_prefix()?);

@@ -1,8 +1,9 @@
-//! The `Replicate` call without copies of the batches that it carries.
+//! An implementation of the `Replicate` call that does not copy the batches.
 //!
-//! tonic copies a message into one buffer to send it, and its frames into one buffer to read it. Here a leader's batches become
-//! HTTP/2 DATA frames as they are, and the follower appends slices of those frames. On the wire it is plain gRPC: either end may
-//! be tonic's generated one, as in older nodes. What followers say is small, and left to tonic.
+//! tonic copies a message into one buffer to send it, and its frames into one buffer to read it. Here, a leader's
+//! batches become HTTP/2 DATA frames directly, and the follower appends slices of those frames. The wire format is
+//! plain gRPC, so either end may be tonic's generated code, as in older nodes. Followers' messages are small, and tonic
+//! encodes them.
 
 mod chunks;
 mod client;

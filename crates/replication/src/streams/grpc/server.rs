@@ -1,4 +1,4 @@
-//! The leader's end of the call.
+//! The server side of the `Replicate` call, which the leader uses.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -21,15 +21,15 @@ use tonic_prost::ProstDecoder;
 use super::chunks::Chunks;
 use super::{PATH, framing};
 
-/// What a follower's message may take, in bytes: it carries positions only.
+/// The maximum size of a follower's message, which carries no records.
 const FOLLOWER_MESSAGE_BYTES: usize = 16 << 20;
 
-/// Stands in for tonic's generated server of `ottla.v1.Replication`.
+/// A replacement for tonic's generated server of `ottla.v1.Replication` that does not copy batches.
 #[derive(Clone, Debug)]
 pub struct ReplicationServer<S>(S);
 
-/// The service as the internal port mounts it. Its server sets the windows and the frame size of
-/// [`streams`](crate::streams), and TCP_NODELAY on the accepted connections.
+/// Wraps the service for the internal port. The port's server must set the window and frame sizes from
+/// [`streams`](crate::streams), and TCP_NODELAY on accepted connections.
 pub fn replication_server<S: Replication + Clone>(service: S) -> ReplicationServer<S> {
     ReplicationServer(service)
 }
@@ -70,7 +70,7 @@ async fn answer(service: impl Replication, request: Request<Body>) -> Result<Res
 
 /// The response's body: one message at a time, and then the trailers.
 struct Frames {
-    /// `None` once the trailers have gone.
+    /// `None` once the trailers have been sent.
     messages: Option<BoxStream<'static, Result<LeaderMessage, Status>>>,
     encoded: Chunks,
 }

@@ -1,5 +1,5 @@
-//! One partition on a follower's stream: the phase of its conversation, and whether what the leader
-//! says fits it.
+//! The state of one partition on a follower's stream: the phase of its session, and the validation of the leader's
+//! updates.
 
 use std::time::Duration;
 
@@ -12,25 +12,26 @@ use crate::Now;
 use crate::exchange::Position;
 use crate::streams::wire::{Content, News};
 
-/// Waiting times after a refusal: doubled from the first to the last.
+/// The backoff after a rejected fetch. It doubles from the minimum up to the maximum.
 const REST_MIN: Duration = Duration::from_millis(20);
 const REST_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// The next message opens a conversation.
+    /// The next message opens a session.
     Starting,
-    /// A conversation goes on.
+    /// A session is open.
     Open,
-    /// It is over; appends under way end first, for they move the position that the next one begins at.
+    /// The session has ended. Appends in flight must finish first, because they move the position at which the next one
+    /// starts.
     Settling(After),
-    /// The log is truncating or restarting.
+    /// The log is being truncated or restarted.
     Mending,
-    /// Refused; waits until then.
+    /// The session failed. The partition backs off until this time.
     Resting(Now),
 }
 
-/// What follows when the appends under way have ended.
+/// The action to take when a closed session's appends have finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum After {
     Start,
@@ -44,15 +45,15 @@ pub(super) struct Followed {
     pub(super) phase: Phase,
     pub(super) generation: StreamGeneration,
     pub(super) leader_epoch: LeaderEpoch,
-    /// Where the log ends once the appends under way have ended.
+    /// The log end offset after the appends in flight have finished.
     pub(super) expected: Offset,
-    /// What the leader was told last.
+    /// The position that was last reported to the leader.
     pub(super) told: Position,
-    /// What it was told of the disk.
+    /// The disk status that was last reported to the leader.
     pub(super) lacks_room: bool,
-    /// The leader was told to send no records for now.
+    /// Whether the leader was asked to pause sending records.
     pub(super) paused: bool,
-    /// When it is looked at whether that is over.
+    /// The time at which to check whether the pause is over.
     pub(super) looks_at: Option<Now>,
     /// The last report of compaction to the leader.
     pub(super) compaction: CompactionProgress,
@@ -60,19 +61,19 @@ pub(super) struct Followed {
     removal: RemovalBounds,
     /// The bounds that the replica was last given in this conversation.
     pub(super) applied_removal: Option<RemovalBounds>,
-    /// It stands in the queue of those to tell the leader about.
+    /// Whether the partition is in the queue of partitions to report to the leader.
     pub(super) queued: bool,
-    /// Positions that wait for the appends under way.
+    /// The leader's high watermark and log start offset, held back until the appends in flight have finished.
     pub(super) held: Option<(Offset, Offset)>,
-    /// The high watermark is ahead of everything received: the replica cannot be in the ISR.
+    /// Whether the high watermark is ahead of all received records, so that the replica cannot be in the ISR.
     pub(super) behind: bool,
-    /// Where the last divergence was found: meeting it again means that truncation does not help.
+    /// The log end offset at the last divergence. Diverging there again means that truncation does not help.
     pub(super) diverged_at: Option<Offset>,
     pub(super) rest: Duration,
 }
 
 impl Followed {
-    /// A partition that begins when nothing is under way for it.
+    /// Creates the state of a partition whose session starts once no work is in flight for it.
     pub(super) fn new(leader_epoch: LeaderEpoch, generation: StreamGeneration) -> Self {
         Self {
             phase: Phase::Settling(After::Start),
@@ -99,14 +100,14 @@ impl Followed {
         }
     }
 
-    /// How long to rest now; longer the next time.
+    /// Returns the current backoff, and doubles it for the next failure.
     pub(super) fn next_rest(&mut self) -> Duration {
         let rest = self.rest;
         self.rest = (rest * 2).min(REST_MAX);
         rest
     }
 
-    /// What the leader sent is in the log: nothing is wrong any more.
+    /// Resets the backoff and the divergence check after a successful append.
     pub(super) fn went_well(&mut self) {
         self.rest = REST_MIN;
         self.diverged_at = None;
@@ -128,7 +129,8 @@ impl Followed {
         is_out_of_sync && self.told.log_start == self.expected && news.log_start < self.expected
     }
 
-    /// Whether news of this conversation can be taken; where not, what follows its end.
+    /// Validates an update of this session. If it cannot be applied, the error is the action to take after closing the
+    /// session.
     pub(super) fn judge(&mut self, news: &News) -> Result<(), After> {
         if news.leader_epoch != self.leader_epoch {
             return Err(After::Rest);
@@ -150,7 +152,7 @@ impl Followed {
             }
             Content::Over(_) => return Err(After::Rest),
             &Content::Diverged { epoch, end_offset } => {
-                // A truncation that left the log as it was would be answered the same for ever.
+                // A truncation that changed nothing would get the same response forever.
                 if self.diverged_at.replace(self.expected) == Some(self.expected) {
                     return Err(After::Rest);
                 }
@@ -182,7 +184,7 @@ impl Followed {
     }
 }
 
-/// Where a log ends that batches, the first of which begins at `base`, were appended to.
+/// Returns the log end offset after appending `batches`, the first of which starts at `base`.
 fn batches_end(batches: &[u8], base: Offset) -> Result<Offset, BatchError> {
     let mut rest = batches;
     let mut end = base;
@@ -203,7 +205,7 @@ mod tests {
 
     use super::*;
 
-    /// What a follower whose log is empty at offset 100 does about news from a leader whose log starts at 0.
+    /// Returns how a follower whose log is empty at offset 100 handles an update from a leader whose log starts at 0.
     fn empty_follower_receives(content: Content, high_watermark: i64) -> Result<(), After> {
         let mut followed = Followed::new(LeaderEpoch(1), StreamGeneration(1));
         (followed.expected, followed.told.log_start) = (Offset(100), Offset(100));

@@ -1,5 +1,5 @@
-//! The follower's side of one stream: where each partition's conversation stands, what its log is to
-//! do, and what the leader is to be told.
+//! The follower's state machine for one stream. It tracks each partition's session, and produces log operations and
+//! messages to the leader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -14,34 +14,36 @@ use crate::exchange::FollowerFetch;
 use crate::streams::wire::{Content, Fetch, News};
 use crate::streams::{HEARTBEAT, SILENCE};
 
-/// The most fetches in one message, about 30 KiB. The leader takes only whole messages as a sign of life.
+/// The maximum number of fetches in one message, about 30 KiB. The leader counts only complete messages as a sign of
+/// life.
 const FETCHES_MAX: usize = 512;
 
-/// The follower's side of one stream.
+/// The follower's state machine for one stream.
 ///
-/// Invariants: an append's `previous` is the log end after all appends begun before it; no position is
-/// told while the log is being truncated; unreturned credit is exactly what is on its way or being
-/// appended.
+/// Invariants:
+/// - An append's `previous` is the log end offset after all appends that were started before it.
+/// - No position is reported while the log is being truncated.
+/// - The credit that has not been returned equals the bytes that are in transit or being appended.
 #[derive(Debug)]
 pub struct FollowerStream {
     leader: BrokerId,
     lane: Lane,
     window: u64,
     partitions: BTreeMap<TopicPartition, Followed>,
-    /// Pieces of work under way, by partition: they outlive a conversation and an assignment.
+    /// The number of log operations in flight for each partition. They outlive sessions and assignments.
     under_way: BTreeMap<TopicPartition, u32>,
-    /// Bytes in appends under way.
+    /// The total size of the appends in flight.
     appending_bytes: u64,
     tell: VecDeque<TopicPartition>,
     stop: Vec<TopicPartition>,
     resting: BTreeSet<(Now, TopicPartition)>,
-    /// Partitions whose leader was told to pause, by when it is looked at whether that is over.
+    /// The partitions that are paused, ordered by when the pause is checked again.
     paused: BTreeSet<(Now, TopicPartition)>,
     work: VecDeque<Work>,
     /// Partitions that go to the other lane after their next batch, or once the leader has nothing to send.
     moving: BTreeSet<TopicPartition>,
     moves: Vec<TopicPartition>,
-    /// Credit that the leader has not been granted again yet.
+    /// Credit that has been freed but not yet granted to the leader again.
     returned: u64,
     generation: u64,
     connected: bool,
@@ -50,8 +52,8 @@ pub struct FollowerStream {
 }
 
 impl FollowerStream {
-    /// A stream to `leader` that holds at most `window` bytes of batches, and one batch more, at a
-    /// time. Nothing is sent before [`FollowerStream::connected`].
+    /// Creates the state of a stream to `leader` that holds at most `window` bytes of batches, plus one batch. Nothing
+    /// is sent before [`FollowerStream::connected`].
     pub fn new(leader: BrokerId, lane: Lane, window: u64, now: Now) -> Self {
         Self {
             leader,
@@ -85,8 +87,7 @@ impl FollowerStream {
         self.partitions.len()
     }
 
-    /// Follow the partition, in this epoch, from where its log stands; what was said about it before
-    /// is void.
+    /// Starts following the partition in this epoch, from its current log position. Any earlier session is discarded.
     pub fn assign(&mut self, partition: TopicPartition, leader_epoch: LeaderEpoch) {
         self.forget(partition);
         let followed = Followed::new(leader_epoch, StreamGeneration(self.generation));
@@ -94,7 +95,7 @@ impl FollowerStream {
         self.settle(partition, self.last_heard);
     }
 
-    /// Do not follow the partition over this stream any more.
+    /// Stops following the partition on this stream.
     pub fn unassign(&mut self, partition: TopicPartition) {
         if self.forget(partition) {
             self.stop.push(partition);
@@ -143,7 +144,7 @@ impl FollowerStream {
         }
     }
 
-    /// A new connection: the whole window may be granted, every conversation begins anew.
+    /// Handles a new connection. The whole window can be granted again, and every session restarts.
     pub fn connected(&mut self, now: Now) {
         self.returned = self.window.saturating_sub(self.appending_bytes);
         self.stop.clear();
@@ -162,12 +163,12 @@ impl FollowerStream {
         }
     }
 
-    /// The connection is gone. What was received is still appended.
+    /// Handles a lost connection. Batches that were already received are still appended.
     pub fn disconnected(&mut self) {
         self.connected = false;
     }
 
-    /// The leader is alive.
+    /// Records that data has arrived from the leader.
     pub fn on_heard(&mut self, now: Now) {
         self.last_heard = self.last_heard.max(now);
     }
@@ -177,7 +178,7 @@ impl FollowerStream {
         now.since(self.last_heard) >= SILENCE
     }
 
-    /// News from the leader. What the logs are to do about it is then in
+    /// Handles an update from the leader. The resulting log operations are available from
     /// [`FollowerStream::take_work`].
     pub fn on_news(&mut self, news: News, now: Now) {
         let bytes = news.batch_bytes() as u64;
@@ -201,7 +202,7 @@ impl FollowerStream {
         self.close(partition, after, now);
     }
 
-    /// Takes what is known to follow directly.
+    /// Applies an update that has passed validation.
     fn receive(&mut self, news: News) {
         let partition = news.partition;
         let Some(followed) = self.partitions.get_mut(&partition) else {
@@ -211,7 +212,7 @@ impl FollowerStream {
             Content::Batches {
                 previous, batches, ..
             } => (previous, batches),
-            // Positions wait for the appends before them: one pair for each partition is enough.
+            // An update without batches waits for the earlier appends. Only the latest one is kept.
             _ if self.under_way.contains_key(&partition) => {
                 followed.held = Some((news.high_watermark, news.log_start));
                 return;
@@ -238,8 +239,8 @@ impl FollowerStream {
         self.work.push_back(Work::Append(append));
     }
 
-    /// An append has ended: in the log (not necessarily durable) or not at all. `bytes` is the length
-    /// of what was to be appended.
+    /// Handles a finished append. If `appended` is true, the batches are in the log but may not be durable. `bytes` is
+    /// the size of the batches, whether or not they were appended.
     pub fn on_appended(
         &mut self,
         partition: TopicPartition,
@@ -262,7 +263,8 @@ impl FollowerStream {
                     return;
                 }
                 followed.went_well();
-                // One that lacks room joins nobody, and its records are not to stand before those that are waited for.
+                // A replica without disk space cannot join the ISR, and its records must not delay those of in-sync
+                // replicas.
                 let has_caught_up =
                     last && self.lane == Lane::CatchingUp && !followed.behind && !followed.lacks_room;
                 if has_caught_up || bytes > 0 && self.moving.contains(&partition) {
@@ -289,7 +291,7 @@ impl FollowerStream {
         }
     }
 
-    /// Counts a piece of work as ended; whether it was the last one of its partition.
+    /// Counts a log operation as finished, and returns whether it was the partition's last one.
     fn ended(&mut self, partition: TopicPartition) -> bool {
         match self.under_way.get_mut(&partition) {
             Some(count) if *count > 1 => {
@@ -300,7 +302,7 @@ impl FollowerStream {
         }
     }
 
-    /// A truncation or a restart has ended.
+    /// Handles a finished truncation or restart.
     pub fn on_mended(&mut self, partition: TopicPartition, mended: bool, now: Now) {
         self.ended(partition);
         if let Some(followed) = self.partitions.get_mut(&partition) {
@@ -308,15 +310,15 @@ impl FollowerStream {
                 followed.phase = Phase::Settling(if mended { After::Start } else { After::Rest });
             }
             if !mended {
-                // The log could not be cut now, for want of space say: the same answer is to be tried again.
+                // The truncation failed, perhaps for lack of space, so allow a retry at the same offset.
                 followed.diverged_at = None;
             }
-            // An assignment during the work has waited for its end.
+            // An assignment that arrived during the operation has been waiting for this.
             self.settle(partition, now);
         }
     }
 
-    /// The replica's log has become durable further on, starts later, was compacted, or its disk is full or has room again.
+    /// Handles a change of the replica's durable offset, log start offset, compaction progress or disk status.
     pub fn on_progress(&mut self, partition: TopicPartition) {
         if let Some(followed) = self.partitions.get_mut(&partition)
             && followed.phase == Phase::Open
@@ -327,7 +329,7 @@ impl FollowerStream {
         }
     }
 
-    /// Time has passed.
+    /// Ends the pauses and backoffs that have expired.
     pub fn on_tick(&mut self, now: Now) {
         while let Some(&(at, partition)) = self.paused.first().filter(|(at, _)| *at <= now) {
             self.paused.pop_first();
@@ -352,8 +354,7 @@ impl FollowerStream {
         }
     }
 
-    /// When something is due without anything happening. What needs a message is left out where none
-    /// can be sent.
+    /// Returns the time of the next timer event. The heartbeat is left out if no message can be sent.
     pub fn next_deadline(&self, can_speak: bool) -> Option<Now> {
         let heartbeat = can_speak.then(|| self.last_heartbeat.after(HEARTBEAT));
         let silence = self.connected.then(|| self.last_heard.after(SILENCE));
@@ -362,17 +363,17 @@ impl FollowerStream {
         [heartbeat, silence, rest, paused].into_iter().flatten().min()
     }
 
-    /// The next piece of work for a log.
+    /// Returns the next log operation.
     pub fn take_work(&mut self) -> Option<Work> {
         self.work.pop_front()
     }
 
-    /// Partitions that belong on the other lane; they are not followed here any more.
+    /// Returns the partitions that must move to the other lane. This stream no longer follows them.
     pub fn take_moves(&mut self) -> Vec<TopicPartition> {
         std::mem::take(&mut self.moves)
     }
 
-    /// What the leader is to be told now, if anything.
+    /// Returns the next message for the leader, if one is due.
     pub fn message(&mut self, now: Now, view: &dyn FollowerView) -> Option<StreamMessage> {
         let mut message = StreamMessage {
             heartbeat: now.since(self.last_heartbeat) >= HEARTBEAT,
@@ -385,7 +386,8 @@ impl FollowerStream {
             };
             message.fetches.extend(self.fetch(partition, now, view));
         }
-        // A few grants a window: enough not to starve the leader, few enough not to be traffic.
+        // Grant credit a few times per window: often enough not to starve the leader, and rarely enough to add little
+        // traffic.
         let due = self.returned >= self.window.div_ceil(4);
         let empty = message.fetches.is_empty() && message.stop.is_empty() && !message.heartbeat;
         if empty && !due {
@@ -411,7 +413,7 @@ impl FollowerStream {
         let is_talking = matches!(followed.phase, Phase::Starting | Phase::Open);
         let pause = match self.lane {
             Lane::CatchingUp => view.paused_for(partition),
-            // Its disk is full, and nobody waits for it: it pauses on the other lane.
+            // The disk is full and the replica is outside the ISR, so it moves to the other lane and pauses there.
             Lane::InSync
                 if is_talking
                     && lacks_room
@@ -432,7 +434,7 @@ impl FollowerStream {
         match followed.phase {
             Phase::Starting => {
                 let Some(following) = following else {
-                    // Its role is changing: the next assignment tells, or the next try.
+                    // The role is changing. Wait for the next assignment or the next retry.
                     self.close(partition, After::Rest, now);
                     return None;
                 };
@@ -475,7 +477,7 @@ impl FollowerStream {
         })
     }
 
-    /// Ends the conversation; `after` is done when no append is under way.
+    /// Closes the session. The action `after` is taken once no append is in flight.
     fn close(&mut self, partition: TopicPartition, after: After, now: Now) {
         if let Some(followed) = self.partitions.get_mut(&partition) {
             followed.phase = Phase::Settling(after);

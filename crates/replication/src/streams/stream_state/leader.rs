@@ -1,5 +1,5 @@
-//! The leader's side of one stream: which partition is served next, from where, and whether credit
-//! allows it.
+//! The leader's state machine for one stream. It decides which partition is served next, from which offset, and whether
+//! the follower's credit allows it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -11,23 +11,22 @@ use storage::{CompactionProgress, RemovalBounds};
 use crate::exchange::{FetchVerdict, FollowerFetch, Leading, ReplicaRead};
 use crate::streams::wire::{Content, Fetch, News};
 
-/// The most bytes that one read of a partition takes, unless its first batch alone is larger: the
-/// turn of one partition before the next one's.
+/// The maximum size of one read, unless its first batch is larger. After one read, it is the next partition's turn.
 pub(crate) const READ_BYTES: usize = 1 << 20;
 
-/// The most credit that a follower can gather, in bytes. Above it grants are ignored.
+/// The maximum credit that a follower can accumulate, in bytes. Grants above it are ignored.
 const CREDIT_MAX: i64 = 64 << 20;
 
 /// The partitions that this broker leads, as a stream sees them.
 pub trait LeaderView {
-    /// Takes a follower's fetch as an acknowledgement and says how it goes on. An error ends the
-    /// conversation about the partition.
+    /// Handles a follower's fetch as an acknowledgement, and returns how replication continues. An error ends the
+    /// partition's session.
     fn fetch(&self, partition: TopicPartition, fetch: &FollowerFetch) -> Result<FetchVerdict, ErrorCode>;
 
-    /// Takes what the follower says of itself in a fetch, before the fetch itself: whether its disk lacks room.
+    /// Handles the disk status in a follower's fetch, before the fetch itself.
     fn hear_room(&self, partition: TopicPartition, leader_epoch: LeaderEpoch, lacks_room: bool);
 
-    /// Takes the follower's report of its compaction, before the fetch that carries it.
+    /// Handles the follower's compaction report, before the fetch that carries it.
     fn on_compaction(
         &self,
         _partition: TopicPartition,
@@ -36,39 +35,39 @@ pub trait LeaderView {
     ) {
     }
 
-    /// Where the partition stands, read as of one leader epoch.
+    /// Returns the leader's offsets, all from the same leader epoch.
     fn positions(&self, partition: TopicPartition) -> Result<Leading, ErrorCode>;
 
-    /// How long no records of the partition are sent to the follower, because its copy keeps to a rate; zero: they are.
+    /// Returns how long the throttle delays the partition's records for this follower. Zero means no delay.
     fn throttled_for(&self, _partition: TopicPartition) -> Duration {
         Duration::ZERO
     }
 
-    /// For how many of so many conversations one heartbeat counts; they take turns.
+    /// Returns how many of the open sessions one heartbeat applies to. The sessions take turns.
     fn share_of_heartbeat(&self, conversations: usize) -> usize {
         conversations
     }
 }
 
-/// What the stream wants done next.
+/// The next action that a leader's stream requests from its task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// Send this.
+    /// Send this update to the follower.
     Say(News),
-    /// Read this, and hand the outcome to [`LeaderStream::on_read`].
+    /// Perform this read, and pass the result to [`LeaderStream::on_read`].
     Read(ReadOrder),
 }
 
-/// A read for a follower.
+/// A request to read batches for a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadOrder {
     /// The partition.
     pub partition: TopicPartition,
-    /// The conversation that the read is for.
+    /// The generation of the session that the read is for.
     pub generation: StreamGeneration,
-    /// The first offset wanted.
+    /// The offset to read from.
     pub from: Offset,
-    /// Bytes wanted at most, beyond a first batch that alone is larger.
+    /// The maximum number of bytes to read, unless the first batch is larger.
     pub max_bytes: usize,
     /// The epoch that must still be the leader's.
     pub leader_epoch: LeaderEpoch,
@@ -77,73 +76,75 @@ pub struct ReadOrder {
 #[derive(Debug)]
 struct Conversation {
     generation: StreamGeneration,
-    /// The newest fetch: what a heartbeat repeats.
+    /// The latest fetch, which a heartbeat repeats.
     acked: FollowerFetch,
-    /// What it said of the follower's disk.
+    /// Whether the follower has reported a full disk.
     lacks_room: bool,
-    /// It wants no records for now.
+    /// Whether the follower has asked to pause records.
     paused: bool,
-    /// The follower's last report.
+    /// The follower's last compaction report.
     compaction: CompactionProgress,
-    /// The leader's bounds when the partition last had its turn. All news carry them.
+    /// The leader's removal bounds when the partition last had its turn. Every update carries them.
     removal: RemovalBounds,
-    /// Everything below has been sent, or lay below the follower's log end when it began.
+    /// The next offset to send. Earlier records were sent, or the follower had them when the session opened.
     next: Offset,
-    /// The follower has been told to truncate; it opens the next conversation when it has.
+    /// Whether the follower was told to truncate. It opens a new session afterwards.
     diverged: bool,
-    /// A read is under way.
+    /// Whether a read is in flight.
     reading: bool,
-    /// The partition moved while a read was under way.
+    /// Whether the partition changed while a read was in flight.
     moved: bool,
-    /// It stands among the ready.
+    /// Whether the partition is in the `ready` queue.
     queued: bool,
-    /// It stands among the starved.
+    /// Whether the partition is in the `starved` queue.
     starved: bool,
-    /// It stands among the throttled.
+    /// Whether the partition is in the `throttled` list.
     throttled: bool,
-    /// The high watermark and log start that the follower was told last.
+    /// The high watermark and log start offset that were last sent to the follower.
     told: Option<(Offset, Offset)>,
 }
 
-/// The leader's side of one stream.
+/// The leader's state machine for one stream.
 ///
-/// Invariants: a conversation has at most one read under way; at most the credit that the follower
-/// granted, and one batch, is sent without a further grant; partitions that are ready take turns.
+/// Invariants:
+/// - A session has at most one read in flight.
+/// - Without a new grant, at most the granted credit plus one batch is sent.
+/// - Partitions that are ready take turns.
 #[derive(Debug, Default)]
 pub struct LeaderStream {
-    /// Bytes that may still be sent and are not promised to a read. Below zero after a batch that was
-    /// larger than what was left.
+    /// The bytes that may still be sent and are not reserved for a read. It is negative after a batch that was larger
+    /// than the remaining credit.
     credit: i64,
     conversations: BTreeMap<TopicPartition, Conversation>,
-    /// Partitions to look at, in turn.
+    /// The partitions to serve, in order.
     ready: VecDeque<TopicPartition>,
     /// Partitions that have batches to send and wait for credit.
     starved: VecDeque<TopicPartition>,
-    /// Partitions that have batches to send and keep to a rate, until [`LeaderStream::resume`].
+    /// Partitions that have batches to send but are throttled until [`LeaderStream::resume`].
     throttled: Vec<TopicPartition>,
-    /// The least time that one of them has to wait, as of when it was looked at.
+    /// The shortest delay of a throttled partition, as of when it was checked.
     wait: Option<Duration>,
-    /// The next heartbeat counts for the conversations after this one.
+    /// The next heartbeat applies to the sessions after this partition's.
     repeated_to: Option<TopicPartition>,
 }
 
 impl LeaderStream {
-    /// A stream on which nothing was said yet.
+    /// Creates the state of a new stream.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The partitions of which the follower is to hear.
+    /// Returns the partitions that have an open session.
     pub fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
         self.conversations.keys().copied()
     }
 
-    /// Whether a conversation about the partition is open.
+    /// Whether the partition has an open session.
     pub fn contains(&self, partition: TopicPartition) -> bool {
         self.conversations.contains_key(&partition)
     }
 
-    /// The follower grants more bytes.
+    /// Adds credit that the follower has granted.
     pub fn on_credit(&mut self, bytes: u64) {
         let bytes = i64::try_from(bytes).unwrap_or(CREDIT_MAX);
         self.set_credit(self.credit.saturating_add(bytes).min(CREDIT_MAX));
@@ -161,12 +162,12 @@ impl LeaderStream {
         }
     }
 
-    /// The follower no longer follows the partition over this stream.
+    /// Closes the session of a partition that the follower no longer follows on this stream.
     pub fn on_stop(&mut self, partition: TopicPartition) {
         self.conversations.remove(&partition);
     }
 
-    /// The partition's log or high watermark moved, or its role changed.
+    /// Handles a change of the partition's log, high watermark or role.
     pub fn on_progress(&mut self, partition: TopicPartition) {
         if let Some(conversation) = self.conversations.get_mut(&partition) {
             if conversation.reading {
@@ -178,7 +179,7 @@ impl LeaderStream {
         }
     }
 
-    /// A fetch: the first of its generation opens a conversation, later ones acknowledge.
+    /// Handles a fetch. The first fetch of a generation opens a session, and later ones acknowledge.
     pub fn on_fetch(&mut self, fetch: &Fetch, view: &dyn LeaderView) -> Option<News> {
         let partition = fetch.partition;
         let mut opens = true;
@@ -188,7 +189,8 @@ impl LeaderStream {
                 return None;
             }
             opens = fetch.generation > known.generation;
-            // What was never sent cannot be acknowledged; believing it would commit what is not there.
+            // Records that were never sent cannot be acknowledged. Accepting that would commit records that the
+            // follower lacks.
             let beyond = fetch.fetch.position.log_end > known.next;
             if !opens && (beyond || fetch.fetch.leader_epoch != known.acked.leader_epoch) {
                 return Some(self.end(
@@ -223,13 +225,13 @@ impl LeaderStream {
         answer
     }
 
-    /// How long to wait until [`LeaderStream::resume`] is due, where partitions that keep to a rate were passed over since
-    /// the last call.
+    /// Returns the delay until [`LeaderStream::resume`] is due, if throttled partitions were skipped since the last
+    /// call.
     pub fn take_wait(&mut self) -> Option<Duration> {
         self.wait.take()
     }
 
-    /// The partitions that keep to a rate are looked at again.
+    /// Queues the throttled partitions again.
     pub fn resume(&mut self) {
         for partition in std::mem::take(&mut self.throttled) {
             if let Some(conversation) = self.conversations.get_mut(&partition) {
@@ -239,7 +241,8 @@ impl LeaderStream {
         }
     }
 
-    /// The follower is alive and stands where it stood: the last fetch again, of each conversation whose turn it is.
+    /// Handles a heartbeat, which means that the follower's positions are unchanged. It repeats the last fetch of each
+    /// session whose turn it is.
     pub fn on_heartbeat(&mut self, view: &dyn LeaderView) -> Vec<News> {
         let from = self.repeated_to.map_or(Unbounded, Excluded);
         let mut waiting = self
@@ -315,13 +318,13 @@ impl LeaderStream {
         say(partition, generation, fetch, Content::Over(code), view)
     }
 
-    /// What to do next; `None` until something happens. Reads may run side by side.
+    /// Returns the next action, or `None` until another event occurs. Reads may run concurrently.
     pub fn next(&mut self, view: &dyn LeaderView) -> Option<Order> {
         while let Some(partition) = self.ready.pop_front() {
             let Some(conversation) = self.conversations.get_mut(&partition) else {
                 continue;
             };
-            // A conversation begun anew while its partition was queued stands there twice.
+            // A partition is in the queue twice if its session was reopened while it was queued.
             if !std::mem::take(&mut conversation.queued) || conversation.diverged {
                 continue;
             }
@@ -391,7 +394,7 @@ impl LeaderStream {
         None
     }
 
-    /// A read's outcome: what to send of it, if its conversation still goes on.
+    /// Handles a read's result, and returns the update to send if the session is still open.
     pub fn on_read(
         &mut self,
         order: &ReadOrder,
@@ -421,7 +424,7 @@ impl LeaderStream {
         let news = conversation.told != Some(told) || sent > 0;
         conversation.told = Some(told);
         conversation.next = conversation.next.max(read.next);
-        // An empty read means that there is nothing before the next progress.
+        // After an empty read, there is nothing to send until the partition changes.
         if (sent > 0 || conversation.moved) && !conversation.queued {
             conversation.queued = true;
             self.ready.push_back(order.partition);
@@ -447,7 +450,7 @@ impl LeaderStream {
     }
 }
 
-/// News outside the flow of batches: the positions are the leader's where there are any.
+/// Builds an update without batches. It carries the leader's offsets if they are available.
 fn say(
     partition: TopicPartition,
     generation: StreamGeneration,

@@ -1,4 +1,4 @@
-//! What goes in and out of a follower's stream besides news: lanes, work for logs, messages.
+//! The inputs and outputs of a follower's stream other than the leader's updates: lanes, log operations and messages.
 
 use std::time::Duration;
 
@@ -9,18 +9,18 @@ use storage::RemovalBounds;
 use crate::exchange::{Following, Position};
 use crate::streams::wire::Fetch;
 
-/// Which replicas share a stream. Those that catch up have their own, with its own credit, so that
-/// the bytes of a long way back do not stand before an acknowledgement that a producer waits for.
+/// One of the two streams from a follower to a leader. Replicas that are catching up have their own stream and credit,
+/// so that their backlog does not delay an acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lane {
     /// Replicas in the ISR, or at the high watermark.
     InSync,
-    /// Replicas behind it.
+    /// Replicas that lag the high watermark.
     CatchingUp,
 }
 
 impl Lane {
-    /// The other one.
+    /// Returns the other lane.
     pub const fn other(self) -> Self {
         match self {
             Self::InSync => Self::CatchingUp,
@@ -28,7 +28,7 @@ impl Lane {
         }
     }
 
-    /// For logs and metrics.
+    /// Returns the lane's name for logs and metrics.
     pub const fn name(self) -> &'static str {
         match self {
             Self::InSync => "in-sync",
@@ -39,70 +39,70 @@ impl Lane {
 
 /// The partitions that this broker follows, as a stream sees them.
 pub trait FollowerView {
-    /// Whom the partition's replica follows and where it stands, now; `None` when it follows nobody.
+    /// Returns the replica's current leader and log position, or `None` if it follows no leader.
     fn following(&self, partition: TopicPartition) -> Option<Following>;
 
-    /// How long the replica takes no records while it is catching up: it keeps to a rate, or its disk has nothing to
-    /// spare. Zero: it takes them.
+    /// Returns how long a replica that is catching up must pause, because it is throttled or its disk is full. Zero
+    /// means no pause.
     fn paused_for(&self, _partition: TopicPartition) -> Duration {
         Duration::ZERO
     }
 }
 
-/// What the log of a partition is to do. Work on one partition is begun in the order in which it was
-/// given.
+/// An operation on a follower's log. Operations on one partition must be started in the order in which they are
+/// returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Work {
-    /// Append; the outcome goes to [`FollowerStream::on_appended`](super::FollowerStream::on_appended).
+    /// Append batches. Pass the result to [`FollowerStream::on_appended`](super::FollowerStream::on_appended).
     Append(AppendWork),
-    /// Bring the log to the leader's history; the outcome goes to
+    /// Make the log consistent with the leader's. Pass the result to
     /// [`FollowerStream::on_mended`](super::FollowerStream::on_mended).
     Mend(MendWork),
 }
 
-/// A log that cannot simply be appended to.
+/// A request to repair a follower's log that cannot simply be appended to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MendWork {
     /// The partition.
     pub partition: TopicPartition,
     /// The epoch that must still be followed.
     pub leader_epoch: LeaderEpoch,
-    /// Where the log stood when the leader judged it. A log that is to be truncated must still end there: the other
-    /// lane may have mended it since, and what was then appended may be committed.
+    /// The log position that the leader validated. A log is truncated only if it still ends there, because the other
+    /// lane may have repaired it since and appended records that are now committed.
     pub judged: Position,
-    /// What is to be done.
+    /// The repair to perform.
     pub mend: Mend,
 }
 
-/// How a log is brought to the leader's history.
+/// The way in which a follower's log is made consistent with the leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mend {
-    /// It is truncated to where both logs can still agree.
+    /// Truncate the log to the highest offset at which both logs can still match.
     Truncate {
         /// The leader's epoch, as in [`Content::Diverged`](crate::streams::wire::Content::Diverged).
         epoch: Option<LeaderEpoch>,
-        /// Where it ends there.
+        /// That epoch's end offset on the leader.
         end_offset: Offset,
     },
-    /// It begins anew, empty, at the leader's log start, which it must still end before.
+    /// Empty the log and restart it at the leader's log start offset, provided that it still ends below that offset.
     Restart {
         /// The leader's log start.
         log_start: Offset,
     },
-    /// It lacks the start of the leader's log, and stays untouched until the replica has left the ELR.
+    /// The log lacks the start of the leader's log. It stays untouched until the replica has left the ELR.
     LeaveElr,
 }
 
-/// Batches to append, or no batches and only the leader's positions.
+/// A request to append batches to a follower's log. Without batches, it only applies the leader's offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppendWork {
     /// The partition.
     pub partition: TopicPartition,
-    /// The conversation that it belongs to.
+    /// The generation of the session that the batches belong to.
     pub generation: StreamGeneration,
     /// The epoch that must still be followed.
     pub leader_epoch: LeaderEpoch,
-    /// Where the log must end.
+    /// The offset at which the log must end before the append.
     pub previous: Offset,
     /// Whole batches; may be empty.
     pub batches: Bytes,
@@ -114,15 +114,15 @@ pub struct AppendWork {
     pub removal: Option<RemovalBounds>,
 }
 
-/// What to send to the leader.
+/// A message from a follower to its leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamMessage {
     /// Fetches and acknowledgements.
     pub fetches: Vec<Fetch>,
-    /// Bytes granted in addition.
+    /// Additional credit for the leader, in bytes.
     pub credit: u64,
     /// Partitions not followed over this stream any more.
     pub stop: Vec<TopicPartition>,
-    /// Every open conversation stands where its last fetch said.
+    /// Whether this is a heartbeat, which confirms the last fetch of every open session.
     pub heartbeat: bool,
 }
