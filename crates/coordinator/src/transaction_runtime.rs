@@ -8,24 +8,24 @@ use protocol::{CoordinatorEpoch, LeaderEpoch, TRANSACTION_STATE};
 use tokio::sync::watch;
 
 use crate::metric_names;
-use crate::runtime::{CoordinatorRecord, LogRecord, Now, ReplyToken, Shard, Surroundings};
+use crate::runtime::{ContextSource, CoordinatorRecord, LogRecord, Now, ReplyToken, Shard};
 use crate::transaction::record::{self, RecordError};
 use crate::transaction::{
-    FeatureLevel, MarkerOrder, Outcome, Reply, TransactionConfig, TransactionRequest, TransactionShard,
+    FeatureLevel, MarkerCommand, Outcome, Reply, TransactionConfig, TransactionRequest, TransactionShard,
 };
 
 /// Keeps the transaction configuration up to date with the finalized level of [`TRANSACTION_VERSION`].
 #[derive(Debug)]
-pub struct TransactionSurroundings(watch::Sender<TransactionConfig>);
+pub struct TransactionContextSource(watch::Sender<TransactionConfig>);
 
-impl TransactionSurroundings {
+impl TransactionContextSource {
     /// Starts with the node's own configuration.
     pub fn new(config: TransactionConfig) -> Self {
         Self(watch::Sender::new(config))
     }
 }
 
-impl Surroundings for TransactionSurroundings {
+impl ContextSource for TransactionContextSource {
     type Context = TransactionConfig;
 
     fn subscribe(&self) -> watch::Receiver<TransactionConfig> {
@@ -47,7 +47,7 @@ impl Shard for TransactionShard {
     const TOPIC: &'static str = TRANSACTION_STATE;
     type Request = TransactionRequest;
     type Reply = Reply;
-    type Order = MarkerOrder;
+    type Command = MarkerCommand;
     type Context = TransactionConfig;
     type RecordError = RecordError;
 
@@ -111,7 +111,7 @@ impl Shard for TransactionShard {
         }
     }
 
-    fn report_answered(_: &Reply) {}
+    fn report_response(_: &Reply) {}
 }
 
 #[cfg(test)]
@@ -120,15 +120,15 @@ mod tests {
 
     #[test]
     fn the_finalized_level_is_followed() {
-        let mut surroundings = TransactionSurroundings::new(TransactionConfig::default());
-        let mut told = surroundings.subscribe();
+        let mut context_source = TransactionContextSource::new(TransactionConfig::default());
+        let mut told = context_source.subscribe();
         let older = ClusterImage::default();
         let mut newer = ClusterImage::default();
         let delta = ImageDelta::between(&older, &newer);
-        surroundings.follow(&older, &newer, &delta);
+        context_source.follow(&older, &newer, &delta);
         assert_eq!(told.has_changed().ok(), Some(false));
         newer.features.insert(TRANSACTION_VERSION.to_owned(), 2);
-        surroundings.follow(&older, &newer, &delta);
+        context_source.follow(&older, &newer, &delta);
         assert_eq!(told.borrow_and_update().level, FeatureLevel::EpochPerTransaction);
     }
 }

@@ -3,11 +3,11 @@
 use uuid::Uuid;
 
 /// The maximum string length that every record encoding supports, in bytes.
-pub(crate) const LONGEST_STRING: usize = i16::MAX as usize;
+pub(crate) const MAX_STRING_BYTES: usize = i16::MAX as usize;
 
 /// Whether a string fits in every record encoding.
 pub(crate) fn fits(text: &str) -> bool {
-    text.len() <= LONGEST_STRING
+    text.len() <= MAX_STRING_BYTES
 }
 
 /// Why bytes do not match a schema.

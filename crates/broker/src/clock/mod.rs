@@ -9,7 +9,7 @@ mod agreement;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use coordinator::runtime::Dates;
+use coordinator::runtime::WallClock;
 use parking_lot::Mutex;
 use storage::DeletionClock;
 use tokio::time::Instant;
@@ -141,7 +141,7 @@ impl DeletionClock for ClusterClock {
     }
 }
 
-impl Dates for ClusterClock {
+impl WallClock for ClusterClock {
     fn stamp_ms(&self) -> i64 {
         Self::stamp_ms(self)
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::group::{Caller, GroupConfig, GroupReply, GroupRequest, GroupShard};
-use coordinator::group_runtime::{GroupCall, GroupSurroundings};
+use coordinator::group_runtime::{GroupCall, GroupContextSource};
 use coordinator::runtime::{self, Shards, placement};
 use metadata::ClusterImage;
 use protocol::{BrokerId, CONSUMER_OFFSETS, ErrorCode, PartitionIndex};
@@ -51,13 +51,13 @@ pub type Located = Result<BrokerId, (ErrorCode, String)>;
 impl GroupCoordinator {
     /// Coordinates groups until `stop`.
     pub fn start(parts: GroupCoordinatorParts, stop: CancellationToken) -> Self {
-        let on_runtime = runtime::Parts {
+        let on_runtime = runtime::CoordinatorDeps {
             images: parts.images.subscribe(),
             replicas: parts.replicas,
-            surroundings: GroupSurroundings::new(group_config(&parts.settings)),
+            context_source: GroupContextSource::new(group_config(&parts.settings)),
             commit_timeout: parts.settings.commit_timeout,
-            dates: Arc::new(parts.clock),
-            orders: Arc::new(|_, order| match order {}),
+            wall_clock: Arc::new(parts.clock),
+            commands: Arc::new(|_, order| match order {}),
         };
         let shards = runtime::start(on_runtime, stop);
         Self::over(

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator::transaction::{Census, Status};
+use coordinator::transaction::{TransactionStats, Status};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
@@ -29,7 +29,7 @@ pub(crate) async fn measure_transactions(
     }
 }
 
-fn report(shards: &[Census], now_ms: i64) {
+fn report(shards: &[TransactionStats], now_ms: i64) {
     // All of them, so that one that no id is in any more shows zero.
     for status in Status::ALL {
         let count: usize = shards.iter().filter_map(|census| census.ids.get(&status)).sum();
@@ -50,7 +50,7 @@ mod tests {
     fn the_oldest_transaction_of_all_shards_counts() {
         let recorder = PrometheusBuilder::new().build_recorder();
         let page = recorder.handle();
-        let census = |count, oldest_open_ms| Census {
+        let census = |count, oldest_open_ms| TransactionStats {
             ids: [(Status::Ongoing, count)].into(),
             oldest_open_ms,
         };

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use coordinator::runtime::{self, Shards, placement};
 use coordinator::transaction::{
-    Census, MarkerOrder, TransactionConfig, TransactionReply, TransactionRequest, TransactionShard,
+    TransactionStats, MarkerCommand, TransactionConfig, TransactionReply, TransactionRequest, TransactionShard,
 };
-use coordinator::transaction_runtime::TransactionSurroundings;
+use coordinator::transaction_runtime::TransactionContextSource;
 use metadata::ClusterImage;
 use protocol::{BrokerId, ErrorCode, TRANSACTION_STATE};
 use replication::ReplicaManager;
@@ -44,7 +44,7 @@ pub struct TransactionCoordinatorParts {
 }
 
 /// Markers that this broker's shards want written, in the order in which they were decided.
-pub(crate) type MarkerOrders = mpsc::UnboundedReceiver<MarkerOrder>;
+pub(crate) type MarkerOrders = mpsc::UnboundedReceiver<MarkerCommand>;
 
 /// The transactional ids that this broker coordinates, and where the others are. A clone is a handle to the same.
 #[derive(Clone, Debug)]
@@ -60,13 +60,13 @@ impl TransactionCoordinator {
     pub(crate) fn start(parts: TransactionCoordinatorParts, stop: CancellationToken) -> (Self, MarkerOrders) {
         // As many wait as there are transactions being ended: each id has one order at most that counts.
         let (ordered, orders) = mpsc::unbounded_channel();
-        let on_runtime = runtime::Parts {
+        let on_runtime = runtime::CoordinatorDeps {
             images: parts.images.subscribe(),
             replicas: parts.replicas,
-            surroundings: TransactionSurroundings::new(transaction_config(&parts.settings)),
+            context_source: TransactionContextSource::new(transaction_config(&parts.settings)),
             commit_timeout: COMMIT_TIMEOUT,
-            dates: Arc::new(parts.clock),
-            orders: Arc::new(move |_, order| {
+            wall_clock: Arc::new(parts.clock),
+            commands: Arc::new(move |_, order| {
                 // Nobody sees to orders of a broker that ends. Whoever leads next gives them again.
                 let _ = ordered.send(order);
             }),
@@ -127,7 +127,7 @@ impl TransactionCoordinator {
     }
 
     /// What the shards on this broker have, for metrics.
-    pub(super) async fn census(&self) -> Vec<Census> {
+    pub(super) async fn census(&self) -> Vec<TransactionStats> {
         self.shards.look_at_all(TransactionShard::census).await
     }
 }

@@ -8,33 +8,33 @@ use protocol::ErrorCode;
 use uuid::Uuid;
 
 use super::{
-    consumer::{self, Beat, Leaving, Refusal},
+    consumer::{self, ConsumerGroupError, HeartbeatContext, LeaveKind},
     effects::Effects,
-    handling::Handling,
+    handling::GroupRequestHandler,
     ids::{GroupEpoch, GroupId},
     replies,
     request::GroupReply,
     shard::{Group, GroupEntry},
 };
 
-fn not_found(group_id: &str) -> Refusal {
-    Refusal::new(ErrorCode::GroupIdNotFound, format!("Group {group_id} not found."))
+fn not_found(group_id: &str) -> ConsumerGroupError {
+    ConsumerGroupError::new(ErrorCode::GroupIdNotFound, format!("Group {group_id} not found."))
 }
 
-fn not_a_consumer_group(group_id: &str) -> Refusal {
-    Refusal::new(
+fn not_a_consumer_group(group_id: &str) -> ConsumerGroupError {
+    ConsumerGroupError::new(
         ErrorCode::GroupIdNotFound,
         format!("Group {group_id} is not a consumer group."),
     )
 }
 
-impl Handling<'_> {
+impl GroupRequestHandler<'_> {
     pub(super) fn consumer_heartbeat(&mut self, body: &ConsumerGroupHeartbeatRequest, fresh_member_id: Uuid) {
         let reply = self.try_consumer_heartbeat(body, fresh_member_id);
         match reply {
-            Ok(reply) => self.answer_committed(GroupReply::ConsumerHeartbeat(reply)),
-            Err(Refusal { error, why }) => {
-                self.answer_now(replies::consumer_heartbeat_refused(error, Some(why)));
+            Ok(reply) => self.respond_after_commit(GroupReply::ConsumerHeartbeat(reply)),
+            Err(ConsumerGroupError { error, why }) => {
+                self.respond_now(replies::consumer_heartbeat_error(error, Some(why)));
             }
         }
     }
@@ -43,12 +43,12 @@ impl Handling<'_> {
         &mut self,
         body: &ConsumerGroupHeartbeatRequest,
         fresh_member_id: Uuid,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
         let caller = self.caller;
         if let Some(refusal) = consumer::refuse(caller.api_version, body, &self.shard.config) {
             return Err(refusal);
         }
-        let beat = Beat {
+        let beat = HeartbeatContext {
             caller,
             body,
             fresh_member_id,
@@ -59,7 +59,7 @@ impl Handling<'_> {
                 let (entry, mut fx) = self.group_or_new(id.as_str());
                 join(entry, &id, &beat, &mut fx)
             }
-            GroupEpoch::LEAVING | GroupEpoch::AWAY => {
+            GroupEpoch::LEAVING | GroupEpoch::STATIC_LEAVING => {
                 let (entry, mut fx) = self.group(id.as_str()).ok_or_else(|| not_found(id.as_str()))?;
                 leave(entry, &id, &beat, &mut fx)
             }
@@ -77,7 +77,8 @@ impl Handling<'_> {
     pub(super) fn describe_consumer(&mut self, group_id: &messages::GroupId) {
         let shard = &*self.shard;
         let entry = shard.groups.get(group_id.as_str());
-        let refused = |Refusal { error, why }| replies::describe_consumer_refused(group_id, error, Some(why));
+        let refused =
+            |ConsumerGroupError { error, why }| replies::describe_consumer_error(group_id, error, Some(why));
         let reply = match entry.map(|entry| &entry.group) {
             Some(Group::Consumer(group)) => {
                 GroupReply::DescribeConsumer(group.describe(group_id, &shard.config, &shard.topics.view))
@@ -85,7 +86,7 @@ impl Handling<'_> {
             Some(Group::Classic(_)) => refused(not_a_consumer_group(group_id.as_str())),
             None => refused(not_found(group_id.as_str())),
         };
-        self.answer_committed(reply);
+        self.respond_after_commit(reply);
     }
 }
 
@@ -93,9 +94,9 @@ impl Handling<'_> {
 fn join(
     entry: &mut GroupEntry,
     id: &GroupId,
-    beat: &Beat<'_>,
+    beat: &HeartbeatContext<'_>,
     fx: &mut Effects<'_>,
-) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
     let fresh = match &entry.group {
         Group::Consumer(group) => consumer::fresh(id, Some(group), beat, fx)?,
         Group::Classic(group) => {
@@ -110,15 +111,15 @@ fn join(
 fn leave(
     entry: &mut GroupEntry,
     id: &GroupId,
-    beat: &Beat<'_>,
+    beat: &HeartbeatContext<'_>,
     fx: &mut Effects<'_>,
-) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
     let Group::Consumer(group) = &mut entry.group else {
         return Err(not_a_consumer_group(id.as_str()));
     };
     match group.leaving(beat)? {
-        Leaving::Away(member) => group.go_away(&member, fx),
-        Leaving::ForGood(member) => entry.remove_members(&[member], fx),
+        LeaveKind::Temporary(member) => group.leave_temporarily(&member, fx),
+        LeaveKind::Permanent(member) => entry.remove_members(&[member], fx),
     }
     let member_id: StrBytes = beat.body.member_id.clone();
     Ok(ConsumerGroupHeartbeatResponse::default()

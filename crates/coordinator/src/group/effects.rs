@@ -6,7 +6,7 @@ use super::{
     config::GroupConfig,
     ids::{GroupId, MemberId},
     records::Change,
-    request::{Answer, Caller, GroupReply, Outcome, VisibleTopics},
+    request::{Caller, GroupReply, Outcome, Response, VisibleTopics},
     timers::{TimerKey, Timers},
     topics::TopicsView,
 };
@@ -67,17 +67,17 @@ impl<'a> Effects<'a> {
     }
 
     /// Responds immediately. The response must not depend on anything that a failover could undo.
-    pub(super) fn answer_now(&mut self, token: ReplyToken, reply: GroupReply) {
-        self.answer(token, reply, Barrier::Now);
+    pub(super) fn respond_now(&mut self, token: ReplyToken, reply: GroupReply) {
+        self.respond(token, reply, Barrier::Now);
     }
 
     /// Responds once all records so far are committed, because the response may depend on them.
-    pub(super) fn answer_committed(&mut self, token: ReplyToken, reply: GroupReply) {
-        self.answer(token, reply, Barrier::Committed);
+    pub(super) fn respond_after_commit(&mut self, token: ReplyToken, reply: GroupReply) {
+        self.respond(token, reply, Barrier::Committed);
     }
 
-    fn answer(&mut self, token: ReplyToken, reply: GroupReply, after: Barrier) {
-        self.outcome.replies.push(Answer { token, reply, after });
+    fn respond(&mut self, token: ReplyToken, reply: GroupReply, after: Barrier) {
+        self.outcome.replies.push(Response { token, reply, after });
     }
 
     /// Starts or restarts a member's session timer.

@@ -113,20 +113,20 @@ pub(super) fn add_topics(subscription: &[u8], topics: &mut BTreeSet<Arc<str>>) -
 
 /// The assignment that a group leader computed for a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct LedAssignment {
+pub(super) struct LeaderAssignment {
     pub(super) partitions: NamedPartitions,
     /// Whether the assignment has user data, which only the clients' assignor can interpret.
     pub(super) has_user_data: bool,
 }
 
 /// Parses a leader's assignment. Empty input is an assignment without partitions.
-pub(super) fn read_assignment(bytes: &[u8]) -> Option<LedAssignment> {
+pub(super) fn read_assignment(bytes: &[u8]) -> Option<LeaderAssignment> {
     if bytes.is_empty() {
-        return Some(LedAssignment::default());
+        return Some(LeaderAssignment::default());
     }
     let mut reader = open(bytes)?;
     read_version(&mut reader)?;
-    Some(LedAssignment {
+    Some(LeaderAssignment {
         partitions: read_partitions(&mut reader)?,
         has_user_data: reader.nullable_bytes().ok()?.is_some_and(|data| !data.is_empty()),
     })
@@ -275,7 +275,7 @@ mod tests {
         assert_eq!(bytes, golden);
         let read = read_assignment(&bytes).expect("it is one");
         assert_eq!(identified(&read.partitions, &view), known);
-        assert_eq!(read_assignment(b""), Some(LedAssignment::default()));
+        assert_eq!(read_assignment(b""), Some(LeaderAssignment::default()));
         assert_eq!(read_assignment(b"\0"), None);
         assert_eq!(read_assignment(b"\0\0\x7f\xff\xff\xff"), None);
         // User data from a custom assignor is detected, and empty user data counts as none.

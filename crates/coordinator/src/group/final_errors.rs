@@ -83,7 +83,7 @@ mod tests {
             (ErrorCode::FencedInstanceId, true),
         ] {
             assert_eq!(replies::heartbeat(error).has_final_error(), is_final, "{error}");
-            let refused = replies::commit_refused(&commit, error);
+            let refused = replies::commit_error(&commit, error);
             assert_eq!(refused.has_final_error(), is_final, "{error}");
         }
     }

@@ -12,11 +12,11 @@ use protocol::ErrorCode;
 use uuid::Uuid;
 
 use super::{
-    classic::{self, Join},
+    classic::{self, JoinContext},
     consumer::ClassicLeave,
     effects::Effects,
     ids::GroupId,
-    offsets::{self, GroupOffsets, Undecided},
+    offsets::{self, GroupOffsets, PendingOffsetPolicy},
     record_bounds,
     records::Change,
     replies,
@@ -26,12 +26,12 @@ use super::{
 use crate::runtime::{CoordinatorRecord, Now, ReplyToken};
 
 /// The first OffsetCommit version that can return GROUP_ID_NOT_FOUND (KIP-848).
-const COMMIT_KNOWS_GROUP_NOT_FOUND: i16 = 9;
+const COMMIT_GROUP_NOT_FOUND_VERSION: i16 = 9;
 /// The first DescribeGroups version that returns GROUP_ID_NOT_FOUND (KIP-1043).
-const DESCRIBE_KNOWS_GROUP_NOT_FOUND: i16 = 6;
+const DESCRIBE_GROUP_NOT_FOUND_VERSION: i16 = 6;
 
 /// A request that is being handled.
-pub(super) struct Handling<'a> {
+pub(super) struct GroupRequestHandler<'a> {
     pub(super) shard: &'a mut GroupShard,
     pub(super) now: Now,
     pub(super) caller: &'a Caller,
@@ -45,7 +45,7 @@ impl GroupShard {
     pub fn handle(&mut self, now: Now, caller: &Caller, token: ReplyToken, request: GroupRequest) -> Outcome {
         let mut outcome = Outcome::default();
         let refusal = record_bounds::refuse(&request, caller, &self.config);
-        let mut handling = Handling {
+        let mut handling = GroupRequestHandler {
             shard: self,
             now,
             caller,
@@ -54,19 +54,19 @@ impl GroupShard {
         };
         if let Some(error) = refusal {
             let reply = request.refused(caller.api_version, error);
-            handling.fx().answer_now(token, reply);
+            handling.fx().respond_now(token, reply);
             return outcome;
         }
         let group_id = request.group_id().map(GroupId::from);
         handling.dispatch(request);
         if let Some(group_id) = group_id {
-            self.forget_if_vacant(&group_id);
+            self.remove_if_vacant(&group_id);
         }
         outcome
     }
 }
 
-impl Handling<'_> {
+impl GroupRequestHandler<'_> {
     pub(super) fn fx(&mut self) -> Effects<'_> {
         let shard = &mut *self.shard;
         Effects::new(
@@ -112,14 +112,14 @@ impl Handling<'_> {
         (entry, fx)
     }
 
-    pub(super) fn answer_now(&mut self, reply: GroupReply) {
+    pub(super) fn respond_now(&mut self, reply: GroupReply) {
         let token = self.token;
-        self.fx().answer_now(token, reply);
+        self.fx().respond_now(token, reply);
     }
 
-    pub(super) fn answer_committed(&mut self, reply: GroupReply) {
+    pub(super) fn respond_after_commit(&mut self, reply: GroupReply) {
         let token = self.token;
-        self.fx().answer_committed(token, reply);
+        self.fx().respond_after_commit(token, reply);
     }
 
     fn dispatch(&mut self, request: GroupRequest) {
@@ -134,7 +134,7 @@ impl Handling<'_> {
                     Group::Classic(group) => group.sync(caller, token, &body, &mut fx),
                     Group::Consumer(group) => group.sync_classic(token, &body, &mut fx),
                 },
-                None => self.answer_now(replies::sync_refused(ErrorCode::UnknownMemberId)),
+                None => self.respond_now(replies::sync_error(ErrorCode::UnknownMemberId)),
             },
             GroupRequest::Heartbeat(body) => {
                 let error = match self.group(&body.group_id) {
@@ -144,7 +144,7 @@ impl Handling<'_> {
                     },
                     None => ErrorCode::UnknownMemberId,
                 };
-                self.answer_now(replies::heartbeat(error));
+                self.respond_now(replies::heartbeat(error));
             }
             GroupRequest::Leave(body) => self.leave(&body),
             GroupRequest::ConsumerHeartbeat {
@@ -157,12 +157,12 @@ impl Handling<'_> {
                 group,
                 require_stable,
             } => {
-                let undecided = if require_stable {
-                    Undecided::Refused
+                let pending_policy = if require_stable {
+                    PendingOffsetPolicy::Reject
                 } else {
-                    Undecided::AsBefore
+                    PendingOffsetPolicy::ReturnCommitted
                 };
-                self.fetch(&group, undecided);
+                self.fetch(&group, pending_policy);
             }
             GroupRequest::DeleteOffsets(body) => self.delete_offsets(&body),
             GroupRequest::Describe(group) => self.describe(&group),
@@ -176,37 +176,36 @@ impl Handling<'_> {
         let (caller, token) = (self.caller, self.token);
         let config = &self.shard.config;
         let timeouts = config.group_min_session_timeout_ms..=config.group_max_session_timeout_ms;
-        let refused = |error| replies::join_refused(caller.api_version, body.member_id.clone(), error);
+        let refused = |error| replies::join_error(caller.api_version, body.member_id.clone(), error);
         if !timeouts.contains(&body.session_timeout_ms) {
             let reply = refused(ErrorCode::InvalidSessionTimeout);
-            return self.answer_now(reply);
+            return self.respond_now(reply);
         }
         // Only a request without a member id can create a group.
         let founds = body.member_id.is_empty();
         if !founds && !self.shard.groups.contains_key(body.group_id.as_str()) {
             let reply = refused(ErrorCode::UnknownMemberId);
-            return self.answer_now(reply);
+            return self.respond_now(reply);
         }
         if caller.api_version == 0 {
             body.rebalance_timeout_ms = body.session_timeout_ms;
         }
         let (entry, mut fx) = self.group_or_new(&body.group_id);
-        let join = Join {
+        let join = JoinContext {
             caller,
             token,
             body: &body,
             fresh_member_id,
         };
         if founds {
-            entry.make_way(&join, &mut fx);
+            entry.downgrade_for_join(&join, &mut fx);
         }
         match &mut entry.group {
             Group::Classic(group) => group.join(&join, &mut fx),
             Group::Consumer(group) if group.is_empty() => {
                 let member_id = body.member_id.clone();
-                let refused =
-                    replies::join_refused(caller.api_version, member_id, ErrorCode::UnknownMemberId);
-                fx.answer_now(token, refused);
+                let refused = replies::join_error(caller.api_version, member_id, ErrorCode::UnknownMemberId);
+                fx.respond_now(token, refused);
             }
             Group::Consumer(group) => group.join_classic(&join, &mut fx),
         }
@@ -222,7 +221,7 @@ impl Handling<'_> {
                     if !leaving.is_empty() {
                         entry.remove_members(&leaving, &mut fx);
                     }
-                    fx.answer_committed(token, classic::left(version, told));
+                    fx.respond_after_commit(token, classic::left(version, told));
                 }
             },
             None => {
@@ -230,7 +229,7 @@ impl Handling<'_> {
                     .into_iter()
                     .map(|member| (member, ErrorCode::UnknownMemberId));
                 let reply = classic::left(version, unknown.collect());
-                self.answer_committed(reply);
+                self.respond_after_commit(reply);
             }
         }
     }
@@ -240,12 +239,12 @@ impl Handling<'_> {
         let group_id = body.group_id.as_str();
         let known = self.shard.groups.contains_key(group_id);
         if !known && body.generation_id_or_member_epoch >= 0 {
-            let error = if version >= COMMIT_KNOWS_GROUP_NOT_FOUND {
+            let error = if version >= COMMIT_GROUP_NOT_FOUND_VERSION {
                 ErrorCode::GroupIdNotFound
             } else {
                 ErrorCode::IllegalGeneration
             };
-            return self.answer_now(replies::commit_refused(body, error));
+            return self.respond_now(replies::commit_error(body, error));
         }
         let (entry, mut fx) = self.group_or_new(group_id);
         let allowed = match &entry.group {
@@ -253,50 +252,50 @@ impl Handling<'_> {
             Group::Consumer(group) => group.check_commit(version, body),
         };
         if let Err(error) = allowed {
-            return fx.answer_now(token, replies::commit_refused(body, error));
+            return fx.respond_now(token, replies::commit_error(body, error));
         }
         let (changes, reply) = offsets::commit(&group_id.into(), fx.config, now, body);
         let records: Vec<_> = changes.iter().map(Change::encode).collect();
         let size: usize = records.iter().map(CoordinatorRecord::size).sum();
         if size > fx.config.max_records_bytes {
             let error = ErrorCode::InvalidCommitOffsetSize;
-            return fx.answer_now(token, replies::commit_refused(body, error));
+            return fx.respond_now(token, replies::commit_error(body, error));
         }
         fx.records(records);
         for change in changes {
             entry.apply(change);
         }
-        fx.answer_committed(token, reply);
+        fx.respond_after_commit(token, reply);
     }
 
-    fn fetch(&mut self, group: &OffsetFetchRequestGroup, undecided: Undecided) {
+    fn fetch(&mut self, group: &OffsetFetchRequestGroup, pending_policy: PendingOffsetPolicy) {
         let token = self.token;
         let Some((entry, mut fx)) = self.group(&group.group_id) else {
-            return self.answer_committed(GroupOffsets::default().fetch(group, undecided));
+            return self.respond_after_commit(GroupOffsets::default().fetch(group, pending_policy));
         };
         let allowed = match &entry.group {
             Group::Classic(_) => Ok(()),
             Group::Consumer(consumers) => consumers.check_fetch(group),
         };
         match allowed {
-            Ok(()) => fx.answer_committed(token, entry.offsets.fetch(group, undecided)),
-            Err(error) => fx.answer_now(token, replies::fetch_refused(group, error)),
+            Ok(()) => fx.respond_after_commit(token, entry.offsets.fetch(group, pending_policy)),
+            Err(error) => fx.respond_now(token, replies::fetch_error(group, error)),
         }
     }
 
     fn delete_offsets(&mut self, body: &OffsetDeleteRequest) {
         let token = self.token;
         let Some((entry, mut fx)) = self.group(&body.group_id) else {
-            let reply = replies::delete_offsets_refused(ErrorCode::GroupIdNotFound);
-            return self.answer_committed(reply);
+            let reply = replies::delete_offsets_error(ErrorCode::GroupIdNotFound);
+            return self.respond_after_commit(reply);
         };
         let group = &entry.group;
         let refused = match group {
-            Group::Classic(group) => group.refuse_offset_delete(),
+            Group::Classic(group) => group.offset_delete_error(),
             Group::Consumer(_) => None,
         };
         let reply = match refused {
-            Some(error) => replies::delete_offsets_refused(error),
+            Some(error) => replies::delete_offsets_error(error),
             None => {
                 let group_id = body.group_id.as_str().into();
                 let (changes, reply) = entry.offsets.delete(&group_id, body, |topic| match group {
@@ -304,11 +303,11 @@ impl Handling<'_> {
                     Group::Consumer(group) => group.is_subscribed_to(topic),
                 });
                 entry.write(changes, &mut fx);
-                entry.keeps_name = entry.offsets.is_empty();
+                entry.retained_while_vacant = entry.offsets.is_empty();
                 reply
             }
         };
-        fx.answer_committed(token, reply);
+        fx.respond_after_commit(token, reply);
     }
 
     fn describe(&mut self, group_id: &messages::GroupId) {
@@ -321,7 +320,7 @@ impl Handling<'_> {
                 let dead = DescribedGroup::default()
                     .with_group_id(group_id.clone())
                     .with_group_state(StrBytes::from_static_str(replies::DEAD));
-                GroupReply::Describe(if version >= DESCRIBE_KNOWS_GROUP_NOT_FOUND {
+                GroupReply::Describe(if version >= DESCRIBE_GROUP_NOT_FOUND_VERSION {
                     let why = other.map_or("not found", |_| "is not a classic group");
                     let message = format!("Group {} {why}.", group_id.as_str());
                     dead.with_error_code(ErrorCode::GroupIdNotFound.code())
@@ -331,7 +330,7 @@ impl Handling<'_> {
                 })
             }
         };
-        self.answer_committed(reply);
+        self.respond_after_commit(reply);
     }
 
     fn list(&mut self, filters: &ListGroupsRequest) {
@@ -349,23 +348,23 @@ impl Handling<'_> {
             })
         });
         let reply = GroupReply::List(Ok(groups.collect()));
-        self.answer_committed(reply);
+        self.respond_after_commit(reply);
     }
 
     fn delete(&mut self, group_id: &messages::GroupId) {
         let token = self.token;
         let Some((entry, mut fx)) = self.group(group_id) else {
             let reply = replies::delete(group_id, ErrorCode::GroupIdNotFound);
-            return self.answer_committed(reply);
+            return self.respond_after_commit(reply);
         };
         let error = if entry.is_empty() {
             let changes = entry.deletion(&group_id.as_str().into());
             entry.write(changes, &mut fx);
-            entry.keeps_name = false;
+            entry.retained_while_vacant = false;
             ErrorCode::None
         } else {
             ErrorCode::NonEmptyGroup
         };
-        fx.answer_committed(token, replies::delete(group_id, error));
+        fx.respond_after_commit(token, replies::delete(group_id, error));
     }
 }

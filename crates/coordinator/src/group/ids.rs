@@ -4,7 +4,7 @@ use std::{borrow::Borrow, fmt, sync::Arc};
 
 use kafka_protocol::protocol::StrBytes;
 
-pub(super) use crate::wire::{LONGEST_STRING, fits};
+pub(super) use crate::wire::{MAX_STRING_BYTES, fits};
 
 /// Returns the longest prefix of a string that has at most `limit` bytes.
 pub(super) fn clip(text: &str, limit: usize) -> &str {
@@ -91,7 +91,7 @@ impl MemberId {
 
     /// Generates a member id in Kafka's format: the instance id or client id, followed by a UUID.
     pub(super) fn fresh(client_id: &str, instance: Option<&str>, unique: uuid::Uuid) -> Self {
-        let who = clip(instance.unwrap_or(client_id), LONGEST_STRING - Self::SUFFIX);
+        let who = clip(instance.unwrap_or(client_id), MAX_STRING_BYTES - Self::SUFFIX);
         Self::from(format!("{who}-{unique}"))
     }
 }
@@ -125,7 +125,7 @@ impl GroupEpoch {
     /// The epoch that a member sends to leave permanently.
     pub const LEAVING: Self = Self(-1);
     /// The epoch that a static member sends to leave temporarily, and keeps until it returns.
-    pub const AWAY: Self = Self(-2);
+    pub const STATIC_LEAVING: Self = Self(-2);
 
     /// Returns the next epoch, wrapping to 1 after `i32::MAX`.
     #[must_use]
@@ -158,7 +158,7 @@ mod tests {
             MemberId::fresh("app", Some("node-1"), unique).as_str(),
             format!("node-1{suffix}")
         );
-        let long = "ö".repeat(LONGEST_STRING);
+        let long = "ö".repeat(MAX_STRING_BYTES);
         let id = MemberId::fresh(&long, None, unique);
         assert!(fits(id.as_str()) && id.as_str().ends_with(suffix));
     }

@@ -25,6 +25,7 @@ mod handling;
 mod hidden_topics;
 mod ids;
 mod offsets;
+mod pending_offsets;
 mod record_bounds;
 pub mod records;
 mod replies;
@@ -37,18 +38,17 @@ mod timers;
 mod topics;
 mod transactional_commit;
 mod views;
-mod waiting_offsets;
 
-pub use assignor::{Assignment, AssignorKind, MemberSpec, Problem};
+pub use assignor::{Assignment, AssignorKind, GroupSpec, MemberSpec};
 pub use config::{ConsumerOverrides, GroupConfig, MigrationPolicy};
 pub use consumer::{ConsumerRecords, MemberRecords};
 pub use hidden_topics::hide_topics;
 pub use ids::{GenerationId, GroupEpoch, GroupId, InstanceId, MemberId};
 pub use records::{CoordinatorRecord, RecordError};
 pub use request::{
-    Answer, Barrier, Caller, GroupReply, GroupRequest, Now, Outcome, ReplyToken, VisibleTopics,
+    Barrier, Caller, GroupReply, GroupRequest, Now, Outcome, ReplyToken, Response, VisibleTopics,
 };
 pub use shard::GroupShard;
 pub use subscription::{PatternError, TopicPattern};
 pub use topics::{TopicView, TopicsView};
-pub use views::{GROUP_STATES, GroupKind, GroupLag, GroupSnapshot, LagView, Snapshot, WaitingOffset};
+pub use views::{GROUP_STATES, GroupKind, GroupLag, GroupSnapshot, LagView, PendingOffset, Snapshot};

@@ -20,27 +20,27 @@ use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerId, batch
 
 use super::{
     config::GroupConfig,
-    ids::{GroupId, LONGEST_STRING, fits, wire},
+    ids::{GroupId, MAX_STRING_BYTES, fits, wire},
+    pending_offsets::PendingOffsets,
     records::{Change, OffsetKey, OffsetValue},
     request::{GroupReply, Now},
-    waiting_offsets::WaitingOffsets,
 };
 
 /// How OffsetFetch treats a partition that has a pending transactional offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Undecided {
+pub(super) enum PendingOffsetPolicy {
     /// Return UNSTABLE_OFFSET_COMMIT, so that the client retries. Resuming from the previous offset would reprocess the
     /// records that the transaction consumed (KIP-447).
-    Refused,
+    Reject,
     /// Return the last committed offset.
-    AsBefore,
+    ReturnCommitted,
 }
 
 /// A group's committed offsets and pending transactional offsets, by topic and partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct GroupOffsets {
     committed: BTreeMap<Arc<str>, BTreeMap<PartitionIndex, OffsetValue>>,
-    waiting: WaitingOffsets,
+    waiting: PendingOffsets,
 }
 
 impl GroupOffsets {
@@ -49,7 +49,7 @@ impl GroupOffsets {
         self.committed.is_empty() && self.waiting.is_empty()
     }
 
-    pub(super) fn waiting(&self) -> &WaitingOffsets {
+    pub(super) fn waiting(&self) -> &PendingOffsets {
         &self.waiting
     }
 
@@ -142,9 +142,14 @@ impl GroupOffsets {
     }
 
     /// Builds one group's OffsetFetch response. A partition without an offset gets offset −1 and no error.
-    pub(super) fn fetch(&self, request: &OffsetFetchRequestGroup, undecided: Undecided) -> GroupReply {
+    pub(super) fn fetch(
+        &self,
+        request: &OffsetFetchRequestGroup,
+        pending_policy: PendingOffsetPolicy,
+    ) -> GroupReply {
         let fetched = |topic: &str, index: i32, value: Option<&OffsetValue>| {
-            if undecided == Undecided::Refused && self.waiting.has(topic, PartitionIndex(index)) {
+            if pending_policy == PendingOffsetPolicy::Reject && self.waiting.has(topic, PartitionIndex(index))
+            {
                 fetched(index, None).with_error_code(ErrorCode::UnstableOffsetCommit.code())
             } else {
                 fetched(index, value)
@@ -242,7 +247,7 @@ fn tombstone(group: &GroupId, topic: &Arc<str>, partition: PartitionIndex) -> Ch
 }
 
 /// One partition of an OffsetCommit or TxnOffsetCommit request.
-struct Commit<'a> {
+struct PartitionCommit<'a> {
     partition: i32,
     offset: i64,
     leader_epoch: i32,
@@ -250,7 +255,7 @@ struct Commit<'a> {
 }
 
 /// Validates committed offsets and converts them to changes.
-struct Keeper<'a> {
+struct CommitValidator<'a> {
     group: &'a GroupId,
     config: &'a GroupConfig,
     now: Now,
@@ -258,8 +263,8 @@ struct Keeper<'a> {
     expire_timestamp_ms: Option<i64>,
 }
 
-impl Keeper<'_> {
-    fn keep(&self, topic: &Arc<str>, commit: &Commit<'_>) -> Result<Change, ErrorCode> {
+impl CommitValidator<'_> {
+    fn validate(&self, topic: &Arc<str>, commit: &PartitionCommit<'_>) -> Result<Change, ErrorCode> {
         if !fits(topic) {
             return Err(ErrorCode::InvalidTopicException);
         }
@@ -306,7 +311,7 @@ pub(super) fn commit(
     // −1 selects the default retention. Versions above 4 do not have this field.
     let expire_timestamp_ms =
         (request.retention_time_ms != -1).then(|| now.wall_ms.saturating_add(request.retention_time_ms));
-    let keeper = Keeper {
+    let validator = CommitValidator {
         group,
         config,
         now,
@@ -316,9 +321,9 @@ pub(super) fn commit(
     let topics = request.topics.iter().map(|topic| {
         let name: Arc<str> = Arc::from(topic.name.as_str());
         let partitions = topic.partitions.iter().map(|partition| {
-            let kept = keeper.keep(
+            let kept = validator.validate(
                 &name,
-                &Commit {
+                &PartitionCommit {
                     partition: partition.partition_index,
                     offset: partition.committed_offset,
                     leader_epoch: partition.committed_leader_epoch,
@@ -345,7 +350,7 @@ pub(super) fn commit_in_transaction(
     now: Now,
     request: &TxnOffsetCommitRequest,
 ) -> (Vec<Change>, GroupReply) {
-    let keeper = Keeper {
+    let validator = CommitValidator {
         group: &request.group_id.as_str().into(),
         config,
         now,
@@ -355,9 +360,9 @@ pub(super) fn commit_in_transaction(
     let topics = request.topics.iter().map(|topic| {
         let name: Arc<str> = Arc::from(topic.name.as_str());
         let partitions = topic.partitions.iter().map(|partition| {
-            let kept = keeper.keep(
+            let kept = validator.validate(
                 &name,
-                &Commit {
+                &PartitionCommit {
                     partition: partition.partition_index,
                     offset: partition.committed_offset,
                     leader_epoch: partition.committed_leader_epoch,
@@ -378,7 +383,7 @@ pub(super) fn commit_in_transaction(
 
 fn metadata_too_large(config: &GroupConfig, metadata: &str) -> bool {
     // Count UTF-16 code units only if necessary: a string never has more of them than bytes.
-    metadata.len() > LONGEST_STRING
+    metadata.len() > MAX_STRING_BYTES
         || metadata.len() > config.offset_metadata_max_bytes
             && metadata.encode_utf16().count() > config.offset_metadata_max_bytes
 }

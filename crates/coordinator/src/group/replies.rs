@@ -26,7 +26,7 @@ pub(super) const DEAD: &str = "Dead";
 const JOIN_PROTOCOL_NULLABLE: i16 = 7;
 
 /// Builds a JoinGroup error response.
-pub(super) fn join_refused(api_version: i16, member_id: StrBytes, error: ErrorCode) -> GroupReply {
+pub(super) fn join_error(api_version: i16, member_id: StrBytes, error: ErrorCode) -> GroupReply {
     GroupReply::Join(
         JoinGroupResponse::default()
             .with_error_code(error.code())
@@ -39,7 +39,7 @@ pub(super) fn join_refused(api_version: i16, member_id: StrBytes, error: ErrorCo
 }
 
 /// Builds a SyncGroup error response.
-pub(super) fn sync_refused(error: ErrorCode) -> GroupReply {
+pub(super) fn sync_error(error: ErrorCode) -> GroupReply {
     GroupReply::Sync(
         SyncGroupResponse::default()
             .with_error_code(error.code())
@@ -54,7 +54,7 @@ pub(super) fn heartbeat(error: ErrorCode) -> GroupReply {
 }
 
 /// Builds a ConsumerGroupHeartbeat error response with an optional message.
-pub(super) fn consumer_heartbeat_refused(error: ErrorCode, why: Option<String>) -> GroupReply {
+pub(super) fn consumer_heartbeat_error(error: ErrorCode, why: Option<String>) -> GroupReply {
     GroupReply::ConsumerHeartbeat(
         ConsumerGroupHeartbeatResponse::default()
             .with_error_code(error.code())
@@ -63,7 +63,7 @@ pub(super) fn consumer_heartbeat_refused(error: ErrorCode, why: Option<String>) 
 }
 
 /// Builds one group's ConsumerGroupDescribe error with an optional message.
-pub(super) fn describe_consumer_refused(
+pub(super) fn describe_consumer_error(
     group: &messages::GroupId,
     error: ErrorCode,
     why: Option<String>,
@@ -77,12 +77,12 @@ pub(super) fn describe_consumer_refused(
 }
 
 /// Builds a LeaveGroup response with a top-level error.
-pub(super) fn leave_refused(error: ErrorCode) -> GroupReply {
+pub(super) fn leave_error(error: ErrorCode) -> GroupReply {
     GroupReply::Leave(LeaveGroupResponse::default().with_error_code(error.code()))
 }
 
 /// Builds an OffsetCommit error response. The response has no top-level error, so every partition gets the error.
-pub(super) fn commit_refused(body: &OffsetCommitRequest, error: ErrorCode) -> GroupReply {
+pub(super) fn commit_error(body: &OffsetCommitRequest, error: ErrorCode) -> GroupReply {
     let topics = body.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
             OffsetCommitResponsePartition::default()
@@ -98,7 +98,7 @@ pub(super) fn commit_refused(body: &OffsetCommitRequest, error: ErrorCode) -> Gr
 }
 
 /// Builds a TxnOffsetCommit error response. The response has no top-level error, so every partition gets the error.
-pub(super) fn transactional_commit_refused(body: &TxnOffsetCommitRequest, error: ErrorCode) -> GroupReply {
+pub(super) fn transactional_commit_error(body: &TxnOffsetCommitRequest, error: ErrorCode) -> GroupReply {
     let topics = body.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
             TxnOffsetCommitResponsePartition::default()
@@ -113,7 +113,7 @@ pub(super) fn transactional_commit_refused(body: &TxnOffsetCommitRequest, error:
 }
 
 /// Builds one group's OffsetFetch error.
-pub(super) fn fetch_refused(group: &OffsetFetchRequestGroup, error: ErrorCode) -> GroupReply {
+pub(super) fn fetch_error(group: &OffsetFetchRequestGroup, error: ErrorCode) -> GroupReply {
     GroupReply::FetchOffsets(
         OffsetFetchResponseGroup::default()
             .with_group_id(group.group_id.clone())
@@ -122,12 +122,12 @@ pub(super) fn fetch_refused(group: &OffsetFetchRequestGroup, error: ErrorCode) -
 }
 
 /// Builds an OffsetDelete error response.
-pub(super) fn delete_offsets_refused(error: ErrorCode) -> GroupReply {
+pub(super) fn delete_offsets_error(error: ErrorCode) -> GroupReply {
     GroupReply::DeleteOffsets(OffsetDeleteResponse::default().with_error_code(error.code()))
 }
 
 /// Builds one group's DescribeGroups error.
-pub(super) fn describe_refused(group: &messages::GroupId, error: ErrorCode) -> GroupReply {
+pub(super) fn describe_error(group: &messages::GroupId, error: ErrorCode) -> GroupReply {
     GroupReply::Describe(
         DescribedGroup::default()
             .with_group_id(group.clone())

@@ -23,7 +23,7 @@ use crate::runtime::{self, TransactionWriter};
 pub use crate::runtime::{Barrier, Now, ReplyToken};
 
 /// The response to one group request.
-pub type Answer = runtime::Answer<GroupReply>;
+pub type Response = runtime::Response<GroupReply>;
 
 /// The records and responses that an event produced. The records of a protocol migration come first in their event and
 /// fit in one batch. Larger events (a commit of very many offsets, a group deletion, offset expiry) may span several
@@ -162,17 +162,17 @@ impl GroupRequest {
     pub fn refused(&self, api_version: i16, error: ErrorCode) -> GroupReply {
         let error = self.understood(error);
         match self {
-            Self::Join { body, .. } => replies::join_refused(api_version, body.member_id.clone(), error),
-            Self::Sync(_) => replies::sync_refused(error),
+            Self::Join { body, .. } => replies::join_error(api_version, body.member_id.clone(), error),
+            Self::Sync(_) => replies::sync_error(error),
             Self::Heartbeat(_) => replies::heartbeat(error),
-            Self::Leave(_) => replies::leave_refused(error),
-            Self::ConsumerHeartbeat { .. } => replies::consumer_heartbeat_refused(error, None),
-            Self::CommitOffsets(body) => replies::commit_refused(body, error),
-            Self::CommitInTransaction { body, .. } => replies::transactional_commit_refused(body, error),
-            Self::FetchOffsets { group, .. } => replies::fetch_refused(group, error),
-            Self::DeleteOffsets(_) => replies::delete_offsets_refused(error),
-            Self::Describe(group) => replies::describe_refused(group, error),
-            Self::DescribeConsumer(group) => replies::describe_consumer_refused(group, error, None),
+            Self::Leave(_) => replies::leave_error(error),
+            Self::ConsumerHeartbeat { .. } => replies::consumer_heartbeat_error(error, None),
+            Self::CommitOffsets(body) => replies::commit_error(body, error),
+            Self::CommitInTransaction { body, .. } => replies::transactional_commit_error(body, error),
+            Self::FetchOffsets { group, .. } => replies::fetch_error(group, error),
+            Self::DeleteOffsets(_) => replies::delete_offsets_error(error),
+            Self::Describe(group) => replies::describe_error(group, error),
+            Self::DescribeConsumer(group) => replies::describe_consumer_error(group, error, None),
             Self::List(_) => GroupReply::List(Err(error)),
             Self::Delete(group) => replies::delete(group, error),
         }

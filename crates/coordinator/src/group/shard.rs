@@ -15,7 +15,7 @@ use super::{
     ids::{GroupId, MemberId},
     offsets::GroupOffsets,
     records::{Change, OffsetKey, RecordError},
-    request::{Answer, Outcome},
+    request::{Outcome, Response},
     timers::{TimerKey, Timers},
     topics::TopicsView,
     views::GroupKind,
@@ -63,7 +63,7 @@ pub(super) struct GroupEntry {
     pub(super) offsets: GroupOffsets,
     /// Whether OffsetDelete removed the group's last offset. As in Kafka, the group then still exists, and can be
     /// deleted, until the next expiry check.
-    pub(super) keeps_name: bool,
+    pub(super) retained_while_vacant: bool,
 }
 
 impl GroupEntry {
@@ -72,7 +72,7 @@ impl GroupEntry {
         Self {
             group: Group::Classic(ClassicGroup::new(id)),
             offsets: GroupOffsets::default(),
-            keeps_name: false,
+            retained_while_vacant: false,
         }
     }
 
@@ -164,7 +164,7 @@ pub struct GroupShard {
     pub(super) timers: Timers,
     /// The keys of each producer's pending transactional offsets, including offsets that have since been deleted. It is
     /// derived from the log.
-    pub(super) undecided: HashMap<ProducerId, Vec<OffsetKey>>,
+    pub(super) pending_offset_keys: HashMap<ProducerId, Vec<OffsetKey>>,
 }
 
 impl GroupShard {
@@ -175,7 +175,7 @@ impl GroupShard {
             topics: Topics::default(),
             groups: BTreeMap::new(),
             timers: Timers::default(),
-            undecided: HashMap::new(),
+            pending_offset_keys: HashMap::new(),
         }
     }
 
@@ -200,14 +200,14 @@ impl GroupShard {
     /// record.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
         let change = Change::decode(key, value)?;
-        self.take_over(change);
+        self.apply_change(change);
         Ok(())
     }
 
-    pub(super) fn take_over(&mut self, change: Change) {
+    pub(super) fn apply_change(&mut self, change: Change) {
         let id = change.group().clone();
         self.entry(&id).apply(change);
-        self.forget_if_vacant(&id);
+        self.remove_if_vacant(&id);
     }
 
     /// Returns a group, creating it if necessary.
@@ -255,19 +255,25 @@ impl GroupShard {
                     });
                 }
                 TimerKey::Join(id) => {
-                    self.on_classic(now, &id, &mut outcome, ClassicGroup::join_time_is_up);
+                    self.on_classic(now, &id, &mut outcome, ClassicGroup::on_join_timeout);
                 }
                 TimerKey::Sync(id) => {
-                    self.on_classic(now, &id, &mut outcome, ClassicGroup::sync_time_is_up);
+                    self.on_classic(now, &id, &mut outcome, ClassicGroup::on_sync_timeout);
                 }
                 TimerKey::Revocation(id, member) => {
                     self.on_late(now, &id, member, &mut outcome, ConsumerGroup::is_revoking);
                 }
                 TimerKey::MemberJoin(id, member) | TimerKey::MemberSync(id, member) => {
-                    self.on_late(now, &id, member, &mut outcome, ConsumerGroup::speaks_classic);
+                    self.on_late(
+                        now,
+                        &id,
+                        member,
+                        &mut outcome,
+                        ConsumerGroup::uses_classic_protocol,
+                    );
                 }
                 // Removing the timer is enough to forget the issued id.
-                TimerKey::HandedOut(..) => {}
+                TimerKey::IssuedMemberId(..) => {}
                 TimerKey::Expiry => self.expire(now, &mut outcome),
             }
         }
@@ -287,7 +293,7 @@ impl GroupShard {
         };
         let mut fx = Effects::new(now, &self.config, &self.topics, &mut self.timers, outcome);
         event(entry, &mut fx);
-        self.forget_if_vacant(id);
+        self.remove_if_vacant(id);
     }
 
     fn on_classic(
@@ -375,7 +381,7 @@ impl GroupShard {
     }
 
     /// Drops all state, and returns a NOT_COORDINATOR response for each parked request.
-    pub fn unload(mut self) -> Vec<Answer> {
+    pub fn unload(mut self) -> Vec<Response> {
         let mut outcome = Outcome::default();
         let now = Now {
             instant_ms: 0,
@@ -385,18 +391,18 @@ impl GroupShard {
         let mut fx = Effects::new(now, &self.config, &self.topics, &mut self.timers, &mut outcome);
         for entry in self.groups.values_mut() {
             if let Group::Classic(group) = &mut entry.group {
-                group.refuse_all_waiting(ErrorCode::NotCoordinator, &mut fx);
+                group.reject_all_parked(ErrorCode::NotCoordinator, &mut fx);
             }
         }
         outcome.replies
     }
 
     /// Removes a group that has no state left.
-    pub(super) fn forget_if_vacant(&mut self, id: &GroupId) {
+    pub(super) fn remove_if_vacant(&mut self, id: &GroupId) {
         let Some(entry) = self.groups.get_mut(id) else {
             return;
         };
-        if entry.is_vacant() && !entry.keeps_name {
+        if entry.is_vacant() && !entry.retained_while_vacant {
             self.groups.remove(id);
         } else if let Group::Consumer(group) = &entry.group
             && group.is_vacant()

@@ -21,7 +21,7 @@ pub(super) enum TimerKey {
     MemberSync(GroupId, MemberId),
     /// The deadline for joining with a member id that a consumer group has issued. While the timer runs, the id is
     /// known to be new and not that of a removed member.
-    HandedOut(GroupId, MemberId),
+    IssuedMemberId(GroupId, MemberId),
     /// The next check for expired offsets.
     Expiry,
 }

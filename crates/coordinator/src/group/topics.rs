@@ -6,7 +6,7 @@ use imbl::OrdMap;
 use protocol::{PartitionIndex, TopicId, TopicName};
 
 /// The empty set of racks.
-static NOWHERE: BTreeSet<Arc<str>> = BTreeSet::new();
+static NO_RACKS: BTreeSet<Arc<str>> = BTreeSet::new();
 
 /// The metadata of one topic that assignors need.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct TopicView {
 impl TopicView {
     /// A topic with a partition for each entry of `racks`.
     pub fn new(id: TopicId, name: TopicName, racks: Vec<BTreeSet<Arc<str>>>) -> Self {
-        let metadata_hash = hash(id, &name, racks.iter().map(|_| &NOWHERE));
+        let metadata_hash = hash(id, &name, racks.iter().map(|_| &NO_RACKS));
         let metadata_hash_with_racks = hash(id, &name, racks.iter());
         Self {
             id,

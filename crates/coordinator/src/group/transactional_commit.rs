@@ -8,7 +8,7 @@ use kafka_protocol::messages::TxnOffsetCommitRequest;
 use protocol::{ErrorCode, Offset, ProducerId, batch::TransactionEnd};
 
 use super::{
-    handling::Handling,
+    handling::GroupRequestHandler,
     offsets,
     records::{Change, RecordError},
     replies,
@@ -32,11 +32,11 @@ impl GroupShard {
             Change::Offset(key, Some(value)) => {
                 let entry = self.entry(&key.group);
                 if entry.offsets.wait(&key, producer, offset, value) {
-                    self.undecided.entry(producer).or_default().push(key);
+                    self.pending_offset_keys.entry(producer).or_default().push(key);
                 }
             }
             // Only offsets are ever written in a transaction. Like Kafka, apply anything else as a normal record.
-            change => self.take_over(change),
+            change => self.apply_change(change),
         }
         Ok(())
     }
@@ -44,16 +44,16 @@ impl GroupShard {
     /// Applies a transaction marker. The producer's pending offsets are committed or discarded, regardless of how their
     /// groups have changed since.
     pub fn transaction_ended(&mut self, producer: ProducerId, end: TransactionEnd) {
-        for key in self.undecided.remove(&producer).unwrap_or_default() {
+        for key in self.pending_offset_keys.remove(&producer).unwrap_or_default() {
             if let Some(entry) = self.groups.get_mut(&key.group) {
                 entry.offsets.end(&key, producer, end);
-                self.forget_if_vacant(&key.group);
+                self.remove_if_vacant(&key.group);
             }
         }
     }
 }
 
-impl Handling<'_> {
+impl GroupRequestHandler<'_> {
     /// Validates a transactional commit and queues its records. The state changes only once the log has accepted them.
     pub(super) fn commit_in_transaction(&mut self, body: &TxnOffsetCommitRequest) {
         let (token, now) = (self.token, self.now);
@@ -70,21 +70,21 @@ impl Handling<'_> {
         };
         let mut fx = self.fx();
         if let Err(error) = allowed {
-            return fx.answer_now(token, replies::transactional_commit_refused(body, error));
+            return fx.respond_now(token, replies::transactional_commit_error(body, error));
         }
         let (changes, reply) = offsets::commit_in_transaction(fx.config, now, body);
         let records: Vec<_> = changes.iter().map(Change::encode).collect();
         let size: usize = records.iter().map(CoordinatorRecord::framed_size).sum();
         if size > fx.config.max_records_bytes {
             let error = ErrorCode::InvalidCommitOffsetSize;
-            return fx.answer_now(token, replies::transactional_commit_refused(body, error));
+            return fx.respond_now(token, replies::transactional_commit_error(body, error));
         }
         fx.records(records);
-        fx.answer_committed(token, reply);
+        fx.respond_after_commit(token, reply);
     }
 }
 
 /// Whether a request has no member id, instance id or generation. Producers before KIP-447 send only the group id.
-pub(super) fn names_nobody(body: &TxnOffsetCommitRequest) -> bool {
+pub(super) fn has_no_member_info(body: &TxnOffsetCommitRequest) -> bool {
     body.generation_id < 0 && body.member_id.is_empty() && body.group_instance_id.is_none()
 }

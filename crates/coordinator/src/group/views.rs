@@ -84,12 +84,12 @@ pub struct GroupSnapshot {
     /// The committed offsets.
     pub offsets: BTreeMap<(Arc<str>, PartitionIndex), OffsetValue>,
     /// The pending transactional offsets, ordered by partition.
-    pub waiting: Vec<WaitingOffset>,
+    pub waiting: Vec<PendingOffset>,
 }
 
 /// An offset that was committed in a transaction that is still open.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WaitingOffset {
+pub struct PendingOffset {
     /// The topic name.
     pub topic: Arc<str>,
     /// The partition index.

@@ -16,7 +16,9 @@ use crate::group::{
     Caller, GroupConfig, GroupReply, GroupRequest, GroupShard, Outcome, RecordError, TopicsView,
 };
 use crate::metric_names;
-use crate::runtime::{CoordinatorRecord, LogRecord, Now, ReplyToken, Shard, Surroundings, TransactionWriter};
+use crate::runtime::{
+    ContextSource, CoordinatorRecord, LogRecord, Now, ReplyToken, Shard, TransactionWriter,
+};
 
 /// A group request and its caller.
 #[derive(Clone, Debug)]
@@ -38,9 +40,9 @@ pub struct GroupContext {
 
 /// Keeps the [`GroupContext`] up to date with the cluster metadata.
 #[derive(Debug)]
-pub struct GroupSurroundings(watch::Sender<GroupContext>);
+pub struct GroupContextSource(watch::Sender<GroupContext>);
 
-impl GroupSurroundings {
+impl GroupContextSource {
     /// Starts with the node's own configuration and no topics.
     pub fn new(config: GroupConfig) -> Self {
         Self(watch::Sender::new(GroupContext {
@@ -50,7 +52,7 @@ impl GroupSurroundings {
     }
 }
 
-impl Surroundings for GroupSurroundings {
+impl ContextSource for GroupContextSource {
     type Context = GroupContext;
 
     fn subscribe(&self) -> watch::Receiver<GroupContext> {
@@ -75,7 +77,7 @@ impl Shard for GroupShard {
     const TOPIC: &'static str = CONSUMER_OFFSETS;
     type Request = GroupCall;
     type Reply = GroupReply;
-    type Order = std::convert::Infallible;
+    type Command = std::convert::Infallible;
     type Context = GroupContext;
     type RecordError = RecordError;
 
@@ -141,7 +143,7 @@ impl Shard for GroupShard {
         counts::appended(records);
     }
 
-    fn report_answered(reply: &GroupReply) {
+    fn report_response(reply: &GroupReply) {
         counts::answered(reply);
     }
 }

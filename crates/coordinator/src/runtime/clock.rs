@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::shard::Now;
 
 /// The source of wall-clock time for a coordinator.
-pub trait Dates: Debug + Send + Sync {
+pub trait WallClock: Debug + Send + Sync {
     /// Returns the timestamp for new records, in milliseconds since 1970. Their expiry is measured from it.
     fn stamp_ms(&self) -> i64;
     /// Returns the time to use for expiry, in milliseconds since 1970, or `None` if it is unknown.
@@ -24,16 +24,16 @@ pub(super) struct Clock {
     began: Instant,
     stopped: Option<Instant>,
     /// The source of wall-clock time.
-    dates: Arc<dyn Dates>,
+    wall_clock: Arc<dyn WallClock>,
 }
 
 impl Clock {
     /// Creates a clock whose monotonic time starts now.
-    pub(super) fn start(dates: Arc<dyn Dates>) -> Self {
+    pub(super) fn start(wall_clock: Arc<dyn WallClock>) -> Self {
         Self {
             began: Instant::now(),
             stopped: None,
-            dates,
+            wall_clock,
         }
     }
 
@@ -43,7 +43,7 @@ impl Clock {
     }
 
     /// Resumes the monotonic time from where it was paused.
-    pub(super) fn go_on(&mut self) {
+    pub(super) fn resume(&mut self) {
         if let Some(stopped) = self.stopped.take() {
             self.began += stopped.elapsed();
         }
@@ -55,8 +55,8 @@ impl Clock {
         let shows = moment.saturating_duration_since(self.began);
         Now {
             instant_ms: u64::try_from(shows.as_millis()).unwrap_or(u64::MAX),
-            wall_ms: self.dates.stamp_ms(),
-            deletion_ms: self.dates.deletion_ms(),
+            wall_ms: self.wall_clock.stamp_ms(),
+            deletion_ms: self.wall_clock.deletion_ms(),
         }
     }
 
@@ -77,9 +77,9 @@ pub(super) mod tests {
 
     /// A wall clock that does not know the time.
     #[derive(Debug)]
-    pub(in super::super) struct Unset;
+    pub(in super::super) struct UnknownWallClock;
 
-    impl Dates for Unset {
+    impl WallClock for UnknownWallClock {
         fn stamp_ms(&self) -> i64 {
             0
         }
@@ -91,7 +91,7 @@ pub(super) mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stopped_clock_shows_one_time_and_goes_on_from_there() {
-        let mut clock = Clock::start(Arc::new(Unset));
+        let mut clock = Clock::start(Arc::new(UnknownWallClock));
         let shows = |clock: &Clock| clock.now().instant_ms;
         tokio::time::advance(Duration::from_millis(100)).await;
         assert_eq!(shows(&clock), 100);
@@ -99,10 +99,10 @@ pub(super) mod tests {
         tokio::time::advance(Duration::from_secs(1)).await;
         clock.stop();
         assert_eq!(shows(&clock), 100);
-        clock.go_on();
+        clock.resume();
         assert_eq!(shows(&clock), 100);
         tokio::time::advance(Duration::from_millis(10)).await;
-        clock.go_on();
+        clock.resume();
         assert_eq!(shows(&clock), 110);
         assert_eq!(clock.at(120), Instant::now() + Duration::from_millis(10));
     }

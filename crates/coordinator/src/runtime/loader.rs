@@ -15,12 +15,12 @@ use super::shard::{LogRecord, Shard};
 /// The number of bytes per read. A larger batch is read whole.
 const READ_BYTES: usize = 4 << 20;
 /// How long to wait for the existing log to be committed before the load fails.
-const SETTLE_MAX: Duration = Duration::from_secs(30);
+const COMMIT_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of consecutive attempts to read a damaged batch before it is skipped. Retries are needed because the log
 /// remembers only a few damaged positions, and other readers use it too.
-const TRIES: u32 = 16;
+const MAX_READ_ATTEMPTS: u32 = 16;
 /// The delay before a read is retried.
-const AGAIN_AFTER: Duration = Duration::from_millis(10);
+const READ_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// Why loading a shard failed.
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +33,7 @@ pub(super) enum LoadError {
     Read(#[from] ReadRefused),
     /// Records from earlier leaders were not committed in time.
     #[error("the log ends at {end}, and is committed up to {high_watermark}")]
-    Unsettled {
+    Uncommitted {
         /// The log end offset.
         end: Offset,
         /// The high watermark.
@@ -53,7 +53,7 @@ pub(super) enum LoadError {
 }
 
 /// A loaded shard, with statistics about the load.
-pub(super) struct Loaded<S> {
+pub(super) struct LoadedShard<S> {
     pub(super) shard: S,
     /// The offset after the last record; everything below is committed.
     pub(super) end: Offset,
@@ -74,20 +74,20 @@ pub(super) async fn load<S: Shard>(
     moved: &Notify,
     context: &S::Context,
     clock: &Clock,
-) -> Result<Loaded<S>, LoadError> {
-    let settled = settled_end(partition, epoch, moved);
-    let end = match tokio::time::timeout(SETTLE_MAX, settled).await {
+) -> Result<LoadedShard<S>, LoadError> {
+    let settled = committed_end(partition, epoch, moved);
+    let end = match tokio::time::timeout(COMMIT_WAIT_TIMEOUT, settled).await {
         Ok(settled) => settled?,
-        Err(_) => return Err(unsettled(partition)),
+        Err(_) => return Err(uncommitted_error(partition)),
     };
-    let mut loaded = Loaded {
+    let mut loaded = LoadedShard {
         shard: S::new(context),
         end,
         records: 0,
         skipped: 0,
     };
     let mut from = partition.offsets().log_start;
-    let mut tries = Tries::default();
+    let mut tries = ReadAttempts::default();
     while from < end {
         let read = FetchRead {
             from,
@@ -113,7 +113,7 @@ pub(super) async fn load<S: Shard>(
                     from = next;
                     tokio::task::yield_now().await;
                 } else {
-                    tokio::time::sleep(AGAIN_AFTER).await;
+                    tokio::time::sleep(READ_RETRY_DELAY).await;
                 }
                 continue;
             }
@@ -126,7 +126,7 @@ pub(super) async fn load<S: Shard>(
             }
             Err(refused) => return Err(refused.into()),
         };
-        tries = Tries::default();
+        tries = ReadAttempts::default();
         let partition = Arc::clone(partition);
         let replayed = tokio::task::spawn_blocking(move || {
             let mut loaded = loaded;
@@ -146,12 +146,16 @@ pub(super) async fn load<S: Shard>(
 /// The number of consecutive failed reads. It guarantees that a load terminates, because the load moves on after a
 /// fixed number of attempts.
 #[derive(Debug, Default)]
-struct Tries(u32);
+struct ReadAttempts(u32);
 
-impl Tries {
+impl ReadAttempts {
     /// Returns the offset from which to search for an intact batch after a read at `from` failed.
     fn asked(&self, from: Offset) -> Offset {
-        if self.0 < TRIES { from } else { from.next() }
+        if self.0 < MAX_READ_ATTEMPTS {
+            from
+        } else {
+            from.next()
+        }
     }
 
     /// Records that the search found a batch at `next`, which is not below the offset searched from.
@@ -173,9 +177,9 @@ async fn behind_damage(partition: &Partition, from: Offset) -> Result<Offset, Lo
     }
 }
 
-fn unsettled(partition: &Partition) -> LoadError {
+fn uncommitted_error(partition: &Partition) -> LoadError {
     match partition.leading() {
-        Ok(leading) => LoadError::Unsettled {
+        Ok(leading) => LoadError::Uncommitted {
             end: leading.log_end,
             high_watermark: leading.high_watermark,
         },
@@ -184,7 +188,11 @@ fn unsettled(partition: &Partition) -> LoadError {
 }
 
 /// Waits until the high watermark reaches the current log end offset, and returns that offset.
-async fn settled_end(partition: &Partition, epoch: LeaderEpoch, moved: &Notify) -> Result<Offset, LoadError> {
+async fn committed_end(
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    moved: &Notify,
+) -> Result<Offset, LoadError> {
     let mut end = None;
     loop {
         let woken = moved.notified();
@@ -200,7 +208,7 @@ async fn settled_end(partition: &Partition, epoch: LeaderEpoch, moved: &Notify) 
     }
 }
 
-impl<S: Shard> Loaded<S> {
+impl<S: Shard> LoadedShard<S> {
     /// Replays batches that were read from `from` on; returns the offset after the last.
     fn replay(
         &mut self,

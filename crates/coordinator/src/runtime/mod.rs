@@ -18,8 +18,8 @@ mod shards;
 mod supervisor;
 mod task;
 
-pub use clock::Dates;
-pub use outcome::{Answer, Barrier, CoordinatorRecord, Order, Outcome, ReplyToken};
-pub use shard::{LogRecord, Now, Shard, Surroundings, TransactionWriter};
+pub use clock::WallClock;
+pub use outcome::{Barrier, Command, CoordinatorRecord, Outcome, ReplyToken, Response};
+pub use shard::{ContextSource, LogRecord, Now, Shard, TransactionWriter};
 pub use shards::Shards;
-pub use supervisor::{Parts, start};
+pub use supervisor::{CoordinatorDeps, start};

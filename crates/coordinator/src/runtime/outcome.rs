@@ -44,7 +44,7 @@ pub enum Barrier {
 
 /// The response to one request.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Answer<R> {
+pub struct Response<R> {
     /// The request's token.
     pub token: ReplyToken,
     /// The response body.
@@ -55,9 +55,9 @@ pub struct Answer<R> {
 
 /// A command for another component, such as writing transaction markers. Its result comes back as a request.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Order<O> {
+pub struct Command<O> {
     /// The command.
-    pub order: O,
+    pub command: O,
     /// When the command may be sent.
     pub after: Barrier,
 }
@@ -75,9 +75,9 @@ pub struct Outcome<R, O = Infallible> {
     /// of one event in one batch if they fit.
     pub events: Vec<usize>,
     /// The responses to this request and to earlier parked requests.
-    pub replies: Vec<Answer<R>>,
+    pub replies: Vec<Response<R>>,
     /// The commands for other components.
-    pub orders: Vec<Order<O>>,
+    pub commands: Vec<Command<O>>,
 }
 
 impl<R, O> Default for Outcome<R, O> {
@@ -86,7 +86,7 @@ impl<R, O> Default for Outcome<R, O> {
             records: Vec::new(),
             events: Vec::new(),
             replies: Vec::new(),
-            orders: Vec::new(),
+            commands: Vec::new(),
         }
     }
 }
@@ -105,6 +105,6 @@ impl<R, O> Outcome<R, O> {
             .extend(later.events.iter().map(|begin| before + begin));
         self.records.extend(later.records);
         self.replies.extend(later.replies);
-        self.orders.extend(later.orders);
+        self.commands.extend(later.commands);
     }
 }

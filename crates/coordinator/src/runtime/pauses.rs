@@ -10,9 +10,9 @@ use replication::AppendRefused;
 use tokio::time::Instant;
 
 /// The initial and minimum backoff.
-const SHORTEST: Duration = Duration::from_millis(100);
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum backoff. Groups can commit again at most this long after the cause is fixed.
-const LONGEST: Duration = Duration::from_secs(10);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// An exponential backoff.
 #[derive(Debug)]
@@ -20,14 +20,14 @@ pub(super) struct Backoff(Duration);
 
 impl Default for Backoff {
     fn default() -> Self {
-        Self(SHORTEST)
+        Self(MIN_BACKOFF)
     }
 }
 
 impl Backoff {
     /// Returns the current delay and doubles the next one.
     pub(super) fn wait(&mut self) -> Duration {
-        let longer = self.0.saturating_mul(2).min(LONGEST);
+        let longer = self.0.saturating_mul(2).min(MAX_BACKOFF);
         std::mem::replace(&mut self.0, longer)
     }
 
@@ -41,11 +41,11 @@ impl Backoff {
 #[derive(Debug, Default)]
 pub(super) struct WritePause {
     backoff: Backoff,
-    resting: Option<Resting>,
+    active_pause: Option<ActivePause>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Resting {
+struct ActivePause {
     why: AppendRefused,
     length: Duration,
     until: Instant,
@@ -56,14 +56,14 @@ impl WritePause {
     pub(super) fn begin(&mut self, why: AppendRefused, now: Instant) -> Duration {
         let length = self.backoff.wait();
         let until = now + length;
-        self.resting = Some(Resting { why, length, until });
+        self.active_pause = Some(ActivePause { why, length, until });
         length
     }
 
     /// Restarts the current pause after a reload, so that a long load does not use it up.
     pub(super) fn loaded(&mut self, now: Instant) {
-        if let Some(resting) = &mut self.resting {
-            resting.until = now + resting.length;
+        if let Some(active_pause) = &mut self.active_pause {
+            active_pause.until = now + active_pause.length;
         }
     }
 
@@ -74,8 +74,8 @@ impl WritePause {
 
     /// Returns the last append's error while writes are paused.
     pub(super) fn check(&self, now: Instant) -> Result<(), AppendRefused> {
-        match self.resting {
-            Some(resting) if now < resting.until => Err(resting.why),
+        match self.active_pause {
+            Some(active_pause) if now < active_pause.until => Err(active_pause.why),
             _ => Ok(()),
         }
     }
@@ -91,7 +91,7 @@ mod tests {
         let waits: Vec<u128> = (0..9).map(|_| backoff.wait().as_millis()).collect();
         assert_eq!(waits, [100, 200, 400, 800, 1600, 3200, 6400, 10_000, 10_000]);
         backoff.reset();
-        assert_eq!(backoff.wait(), SHORTEST);
+        assert_eq!(backoff.wait(), MIN_BACKOFF);
     }
 
     /// A disk stays full for an hour, commits arrive constantly, and each load takes two seconds. The log must not be
@@ -113,10 +113,10 @@ mod tests {
         }
         assert!(loads < 320, "{loads}");
         // The disk has room again.
-        now += LONGEST;
+        now += MAX_BACKOFF;
         assert_eq!(pause.check(now), Ok(()));
         pause.end();
         pause.begin(AppendRefused::Busy, now);
-        assert_eq!(pause.check(now + SHORTEST), Ok(()));
+        assert_eq!(pause.check(now + MIN_BACKOFF), Ok(()));
     }
 }

@@ -69,7 +69,7 @@ pub trait Shard: Debug + Send + Sized + 'static {
     /// The response type.
     type Reply: Send + Sync + 'static;
     /// The type of the commands that the shard sends to other components.
-    type Order: Send + Sync + 'static;
+    type Command: Send + Sync + 'static;
     /// The cluster metadata and configuration that the shard needs.
     type Context: Clone + Send + Sync + 'static;
     /// Why a record cannot be read.
@@ -100,24 +100,24 @@ pub trait Shard: Debug + Send + Sized + 'static {
         now: Now,
         token: ReplyToken,
         request: Self::Request,
-    ) -> Outcome<Self::Reply, Self::Order>;
+    ) -> Outcome<Self::Reply, Self::Command>;
     /// Returns when [`tick`](Self::tick) must next be called, on the clock of [`Now::instant_ms`].
     fn next_deadline(&self) -> Option<u64>;
     /// Fires all timers that are due.
-    fn tick(&mut self, now: Now) -> Outcome<Self::Reply, Self::Order>;
+    fn tick(&mut self, now: Now) -> Outcome<Self::Reply, Self::Command>;
     /// Deletes the state that belongs to deleted topics.
-    fn topics_deleted(&mut self, now: Now, topics: &[String]) -> Outcome<Self::Reply, Self::Order>;
+    fn topics_deleted(&mut self, now: Now, topics: &[String]) -> Outcome<Self::Reply, Self::Command>;
 
     /// Records the duration of a load in the metrics.
     fn report_load(seconds: f64);
     /// Records appended records in the metrics.
     fn report_appended(records: &[CoordinatorRecord]);
     /// Records a response in the metrics.
-    fn report_answered(reply: &Self::Reply);
+    fn report_response(reply: &Self::Reply);
 }
 
 /// Derives the context for all shards of a topic from the cluster images.
-pub trait Surroundings: Send + 'static {
+pub trait ContextSource: Send + 'static {
     /// The context that the shards receive.
     type Context;
 

@@ -189,7 +189,7 @@ async fn look_at<S: Shard, T: Send + 'static>(
     look: impl FnOnce(&S) -> T + Send + 'static,
 ) -> Result<T, ErrorCode> {
     let (reply, answer) = oneshot::channel();
-    let job = Job::Look(Box::new(move |shard| {
+    let job = Job::Inspect(Box::new(move |shard| {
         // The caller may have stopped waiting.
         let _ = reply.send(look(shard));
     }));

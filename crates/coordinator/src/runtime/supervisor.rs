@@ -13,35 +13,35 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::clock::Dates;
+use super::clock::WallClock;
 use super::pauses::WritePause;
-use super::shard::{Shard, Surroundings};
+use super::shard::{ContextSource, Shard};
 use super::shards::{ShardHandle, Shards};
-use super::task::{Job, Orders, QUEUE, ShardTask};
+use super::task::{CommandExecutor, Job, QUEUE, ShardTask};
 
 /// The interval between checks for shard tasks that have exited.
-const LOOK: Duration = Duration::from_millis(250);
+const TASK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The interval between checks for replicas that the metadata has made leaders but that do not lead yet. Their keys
 /// have no coordinator during that short time.
-const LOOK_AT_NEW_LEADERS: Duration = Duration::from_millis(10);
+const NEW_LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The dependencies of a coordinator.
-pub struct Parts<S: Shard, C> {
+pub struct CoordinatorDeps<S: Shard, C> {
     /// Images of the cluster.
     pub images: watch::Receiver<Arc<ClusterImage>>,
     /// The broker's replicas.
     pub replicas: Arc<ReplicaManager>,
     /// The source of the shards' cluster metadata and configuration.
-    pub surroundings: C,
+    pub context_source: C,
     /// The timeout for a shard's records to be committed.
     pub commit_timeout: Duration,
     /// The broker's clock.
-    pub dates: Arc<dyn Dates>,
+    pub wall_clock: Arc<dyn WallClock>,
     /// Executes the shards' commands. It is called on the shards' tasks and must not block.
-    pub orders: Orders<S>,
+    pub commands: CommandExecutor<S>,
 }
 
-impl<S: Shard, C> std::fmt::Debug for Parts<S, C> {
+impl<S: Shard, C> std::fmt::Debug for CoordinatorDeps<S, C> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Parts")
             .field("topic", &S::TOPIC)
@@ -50,10 +50,10 @@ impl<S: Shard, C> std::fmt::Debug for Parts<S, C> {
 }
 
 /// Runs a shard for each partition of the topic that this broker leads, until `stop` is cancelled.
-pub fn start<S, C>(parts: Parts<S, C>, stop: CancellationToken) -> Shards<S>
+pub fn start<S, C>(parts: CoordinatorDeps<S, C>, stop: CancellationToken) -> Shards<S>
 where
     S: Shard,
-    C: Surroundings<Context = S::Context>,
+    C: ContextSource<Context = S::Context>,
 {
     let followed = watch::Sender::new(None);
     let shards = Shards {
@@ -71,7 +71,7 @@ where
 }
 
 /// A shard whose task has been started.
-struct Running<S: Shard> {
+struct RunningShard<S: Shard> {
     tp: TopicPartition,
     epoch: LeaderEpoch,
     queue: mpsc::Sender<Job<S>>,
@@ -83,14 +83,14 @@ struct Running<S: Shard> {
 struct Supervisor<S: Shard, C> {
     shards: Shards<S>,
     followed: watch::Sender<Option<Offset>>,
-    parts: Parts<S, C>,
-    running: HashMap<PartitionIndex, Running<S>>,
+    parts: CoordinatorDeps<S, C>,
+    running: HashMap<PartitionIndex, RunningShard<S>>,
 }
 
 impl<S, C> Supervisor<S, C>
 where
     S: Shard,
-    C: Surroundings<Context = S::Context>,
+    C: ContextSource<Context = S::Context>,
 {
     async fn run(mut self, stop: CancellationToken) {
         let mut images = self.parts.images.clone();
@@ -100,14 +100,14 @@ where
             if !Arc::ptr_eq(&seen, &image) {
                 let delta = ImageDelta::between(&seen, &image);
                 // Update the context first, so that a shard started below sees the current metadata.
-                self.parts.surroundings.follow(&seen, &image, &delta);
+                self.parts.context_source.follow(&seen, &image, &delta);
                 self.forget_topics(&seen, &delta);
                 seen = Arc::clone(&image);
             }
             let pause = if self.reconcile(&image) {
-                LOOK
+                TASK_CHECK_INTERVAL
             } else {
-                LOOK_AT_NEW_LEADERS
+                NEW_LEADER_CHECK_INTERVAL
             };
             self.followed.send_replace(image.offset);
             tokio::select! {
@@ -182,9 +182,9 @@ where
             serving: Arc::clone(&serving),
             deleted_topics: Vec::new(),
             writes: WritePause::default(),
-            context: self.parts.surroundings.subscribe(),
-            dates: Arc::clone(&self.parts.dates),
-            orders: Arc::clone(&self.parts.orders),
+            context: self.parts.context_source.subscribe(),
+            wall_clock: Arc::clone(&self.parts.wall_clock),
+            commands: Arc::clone(&self.parts.commands),
             commit_timeout: self.parts.commit_timeout,
             stop: stop.clone(),
         };
@@ -194,7 +194,7 @@ where
         };
         self.running.insert(
             tp.partition,
-            Running {
+            RunningShard {
                 tp,
                 epoch,
                 queue,

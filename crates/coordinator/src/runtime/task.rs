@@ -22,12 +22,12 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::clock::{Clock, Dates};
+use super::clock::{Clock, WallClock};
 use super::journal;
-use super::loader::{self, LoadError, Loaded};
+use super::loader::{self, LoadError, LoadedShard};
 use super::pauses::{Backoff, WritePause};
 use super::shard::Shard;
-use super::{Answer, Barrier, CoordinatorRecord, Order, Outcome, ReplyToken};
+use super::{Barrier, Command, CoordinatorRecord, Outcome, ReplyToken, Response};
 
 /// The capacity of a shard's queue. Further requests get a retriable error.
 pub(super) const QUEUE: usize = 8192;
@@ -39,13 +39,13 @@ const ROUND_BYTES: usize = 512 << 10;
 /// milliseconds, and every joining member triggers one while other requests wait and a worker thread is busy.
 const ROUND_TIME: Duration = Duration::from_millis(20);
 /// The interval between checks whether a shard with due timers can write again.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const WRITABLE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The channel for a request's response or error.
 pub(super) type Reply<S> = oneshot::Sender<Result<<S as Shard>::Reply, ErrorCode>>;
 
 /// The callback that executes the shards' commands.
-pub(super) type Orders<S> = Arc<dyn Fn(TopicPartition, <S as Shard>::Order) + Send + Sync>;
+pub(super) type CommandExecutor<S> = Arc<dyn Fn(TopicPartition, <S as Shard>::Command) + Send + Sync>;
 
 /// An item in a shard's queue.
 pub(super) enum Job<S: Shard> {
@@ -67,11 +67,11 @@ pub(super) enum Job<S: Shard> {
     /// Topics were deleted, and their state must be deleted too.
     TopicsDeleted(Vec<String>),
     /// A read-only inspection of the shard between two rounds.
-    Look(Look<S>),
+    Inspect(Inspect<S>),
 }
 
 /// A function that inspects a shard between two rounds. It must be fast.
-pub(super) type Look<S> = Box<dyn FnOnce(&S) + Send>;
+pub(super) type Inspect<S> = Box<dyn FnOnce(&S) + Send>;
 
 /// The task that loads and serves one shard.
 pub(super) struct ShardTask<S: Shard> {
@@ -87,9 +87,9 @@ pub(super) struct ShardTask<S: Shard> {
     /// The cluster metadata and configuration for the shard.
     pub(super) context: watch::Receiver<S::Context>,
     /// The broker's clock.
-    pub(super) dates: Arc<dyn Dates>,
+    pub(super) wall_clock: Arc<dyn WallClock>,
     /// Executes the shard's commands.
-    pub(super) orders: Orders<S>,
+    pub(super) commands: CommandExecutor<S>,
     /// The timeout for the shard's records to be committed.
     pub(super) commit_timeout: Duration,
     /// Cancelled when the metadata names another leader or the broker shuts down.
@@ -97,7 +97,7 @@ pub(super) struct ShardTask<S: Shard> {
 }
 
 /// Why a shard stopped serving.
-enum End {
+enum StopReason {
     /// Leadership moved to another broker or another epoch.
     Lost,
     /// An append failed.
@@ -119,7 +119,7 @@ impl<S: Shard> ShardTask<S> {
         let moved = Arc::new(Notify::new());
         let listener: Arc<dyn ProgressListener> = Arc::new(Waker(Arc::clone(&moved)));
         let _subscription = self.partition.subscribe_high_watermark(listener);
-        let clock = Clock::start(Arc::clone(&self.dates));
+        let clock = Clock::start(Arc::clone(&self.wall_clock));
         let stop = self.stop.clone();
         tokio::select! {
             () = stop.cancelled() => {}
@@ -154,18 +154,18 @@ impl<S: Shard> ShardTask<S> {
                     load_again.reset();
                     self.writes.loaded(Instant::now());
                     self.serving.store(true, Ordering::Release);
-                    let end = Round::new(self, loaded, clock.clone()).serve(moved).await;
+                    let end = ServingShard::new(self, loaded, clock.clone()).serve(moved).await;
                     self.serving.store(false, Ordering::Release);
                     match end {
-                        End::Lost => return,
-                        End::Failed(error) => {
+                        StopReason::Lost => return,
+                        StopReason::Failed(error) => {
                             let rest = self.writes.begin(error, Instant::now());
                             tracing::warn!(
                                 topic = S::TOPIC, partition = %self.index(), %error,
                                 rest_ms = rest.as_millis() as u64,
                                 "the coordinator loads again, and writes rest: a batch was not appended"
                             );
-                            self.refuse_queued(journal::code_of(error));
+                            self.reject_queued(journal::code_of(error));
                             continue;
                         }
                     }
@@ -181,24 +181,24 @@ impl<S: Shard> ShardTask<S> {
         }
     }
 
-    fn refuse_queued(&mut self, why: ErrorCode) {
+    fn reject_queued(&mut self, why: ErrorCode) {
         while let Ok(job) = self.queue.try_recv() {
-            self.turn_away(job, why);
+            self.reject_job(job, why);
         }
     }
 
     /// Rejects a request. Topic deletions are kept for the reloaded shard.
-    fn turn_away(&mut self, job: Job<S>, why: ErrorCode) {
+    fn reject_job(&mut self, job: Job<S>, why: ErrorCode) {
         match job {
-            Job::Request { reply, .. } => refuse::<S>(reply, why),
+            Job::Request { reply, .. } => reject::<S>(reply, why),
             Job::TopicsDeleted(topics) => self.deleted_topics.extend(topics),
-            Job::EndTransaction { .. } | Job::Look(_) => {}
+            Job::EndTransaction { .. } | Job::Inspect(_) => {}
         }
     }
 }
 
 /// Rejects a request. It is not an error if the caller has stopped waiting.
-fn refuse<S: Shard>(reply: Reply<S>, why: ErrorCode) {
+fn reject<S: Shard>(reply: Reply<S>, why: ErrorCode) {
     let _ = reply.send(Err(why));
 }
 
@@ -209,15 +209,15 @@ fn pop_if<S: Shard>(jobs: &mut VecDeque<Job<S>>, is: impl FnOnce(&Job<S>) -> boo
 }
 
 /// A response that waits for the high watermark.
-struct Waiting<R> {
+struct PendingResponse<R> {
     until: Offset,
-    give_up: Instant,
+    expires_at: Instant,
     token: ReplyToken,
     reply: R,
 }
 
 /// A loaded shard and the state of its request loop.
-struct Round<'a, S: Shard> {
+struct ServingShard<'a, S: Shard> {
     task: &'a mut ShardTask<S>,
     clock: Clock,
     shard: S,
@@ -227,14 +227,14 @@ struct Round<'a, S: Shard> {
     /// The response channels of requests that are parked or waiting for the high watermark.
     asked: HashMap<ReplyToken, Reply<S>>,
     /// The responses that wait for the high watermark, ordered by offset and deadline.
-    waiting: VecDeque<Waiting<S::Reply>>,
+    waiting: VecDeque<PendingResponse<S::Reply>>,
     /// The commands that wait for the high watermark. They have no deadline, because the next leader derives them from
     /// the log.
-    ordered: VecDeque<(Offset, S::Order)>,
+    pending_commands: VecDeque<(Offset, S::Command)>,
 }
 
-impl<'a, S: Shard> Round<'a, S> {
-    fn new(task: &'a mut ShardTask<S>, loaded: Loaded<S>, clock: Clock) -> Self {
+impl<'a, S: Shard> ServingShard<'a, S> {
+    fn new(task: &'a mut ShardTask<S>, loaded: LoadedShard<S>, clock: Clock) -> Self {
         Self {
             task,
             clock,
@@ -243,17 +243,17 @@ impl<'a, S: Shard> Round<'a, S> {
             next_token: 0,
             asked: HashMap::new(),
             waiting: VecDeque::new(),
-            ordered: VecDeque::new(),
+            pending_commands: VecDeque::new(),
         }
     }
 
-    async fn serve(mut self, moved: &Notify) -> End {
+    async fn serve(mut self, moved: &Notify) -> StopReason {
         let mut received = Vec::with_capacity(ROUND);
         // Jobs that were taken from the queue but have not been processed yet.
         let mut jobs: VecDeque<Job<S>> = VecDeque::with_capacity(ROUND);
         loop {
             if !self.release() {
-                return End::Lost;
+                return StopReason::Lost;
             }
             let timer = self.next_timer();
             tokio::select! {
@@ -269,16 +269,16 @@ impl<'a, S: Shard> Round<'a, S> {
                 () = yield_now(), if !jobs.is_empty() => {}
                 count = self.task.queue.recv_many(&mut received, ROUND), if jobs.is_empty() => {
                     if count == 0 {
-                        return End::Lost;
+                        return StopReason::Lost;
                     }
                     jobs.extend(received.drain(..));
                 }
             }
-            self.give_up_waiting();
+            self.expire_waiting();
             let decided = self.decide(&mut jobs);
             if let Err(refused) = self.write(&decided.outcome).await {
                 for job in jobs {
-                    self.task.turn_away(job, journal::code_of(refused));
+                    self.task.reject_job(job, journal::code_of(refused));
                 }
                 return self.failed(refused);
             }
@@ -286,23 +286,23 @@ impl<'a, S: Shard> Round<'a, S> {
                 self.task.deleted_topics.clear();
             }
             self.answer(decided.outcome.replies);
-            self.order(decided.outcome.orders);
+            self.dispatch_commands(decided.outcome.commands);
             self.write_in_transactions(&mut jobs).await;
         }
     }
 
     /// Fires due timers and processes jobs, until the round is full or the next job is transactional.
-    fn decide(&mut self, jobs: &mut VecDeque<Job<S>>) -> Decided<S> {
+    fn decide(&mut self, jobs: &mut VecDeque<Job<S>>) -> RoundOutput<S> {
         // While the log is not writable, process nothing that would produce records. The state would get ahead of the
         // log.
         let writable = self.writable();
         if writable.is_ok() {
-            self.clock.go_on();
+            self.clock.resume();
         } else {
             self.clock.stop();
         }
         let now = self.clock.now();
-        let mut decided = Decided::default();
+        let mut decided = RoundOutput::default();
         if writable.is_ok()
             && self
                 .shard
@@ -319,10 +319,10 @@ impl<'a, S: Shard> Round<'a, S> {
         let began = Instant::now();
         while decided.bytes < ROUND_BYTES
             && began.elapsed() < ROUND_TIME
-            && let Some(job) = pop_if(jobs, |job| !job.is_of_transaction())
+            && let Some(job) = pop_if(jobs, |job| !job.is_transactional())
         {
             match (job, writable) {
-                (Job::Look(look), _) => look(&self.shard),
+                (Job::Inspect(look), _) => look(&self.shard),
                 (Job::TopicsDeleted(topics), _) => {
                     if writable.is_ok() {
                         decided.add(self.shard.topics_deleted(now, &topics));
@@ -333,7 +333,7 @@ impl<'a, S: Shard> Round<'a, S> {
                 }
                 (Job::EndTransaction { .. }, _) => unreachable!("such a job ends the round"),
                 (Job::Request { request, reply }, Err(refused)) if S::may_write(&request) => {
-                    refuse::<S>(reply, journal::code_of(refused));
+                    reject::<S>(reply, journal::code_of(refused));
                 }
                 (Job::Request { request, reply }, _) => {
                     let token = self.token_for(reply);
@@ -357,7 +357,7 @@ impl<'a, S: Shard> Round<'a, S> {
         self.task.partition.check_produce(Acks::All)
     }
 
-    async fn write(&mut self, outcome: &Outcome<S::Reply, S::Order>) -> Result<(), AppendRefused> {
+    async fn write(&mut self, outcome: &Outcome<S::Reply, S::Command>) -> Result<(), AppendRefused> {
         if !outcome.records.is_empty() {
             let (task, now) = (&*self.task, self.clock.now());
             self.end = journal::append(&task.partition, task.epoch, now.wall_ms, outcome).await?;
@@ -367,15 +367,15 @@ impl<'a, S: Shard> Round<'a, S> {
         Ok(())
     }
 
-    fn answer(&mut self, answers: Vec<Answer<S::Reply>>) {
-        let give_up = Instant::now() + self.task.commit_timeout;
-        for Answer { token, reply, after } in answers {
-            S::report_answered(&reply);
+    fn answer(&mut self, answers: Vec<Response<S::Reply>>) {
+        let expires_at = Instant::now() + self.task.commit_timeout;
+        for Response { token, reply, after } in answers {
+            S::report_response(&reply);
             match after {
                 Barrier::Now => self.send(token, Ok(reply)),
-                Barrier::Committed => self.waiting.push_back(Waiting {
+                Barrier::Committed => self.waiting.push_back(PendingResponse {
                     until: self.end,
-                    give_up,
+                    expires_at,
                     token,
                     reply,
                 }),
@@ -383,11 +383,11 @@ impl<'a, S: Shard> Round<'a, S> {
         }
     }
 
-    fn order(&mut self, orders: Vec<Order<S::Order>>) {
-        for Order { order, after } in orders {
+    fn dispatch_commands(&mut self, commands: Vec<Command<S::Command>>) {
+        for Command { command, after } in commands {
             match after {
-                Barrier::Now => (self.task.orders)(self.task.partition.tp(), order),
-                Barrier::Committed => self.ordered.push_back((self.end, order)),
+                Barrier::Now => (self.task.commands)(self.task.partition.tp(), command),
+                Barrier::Committed => self.pending_commands.push_back((self.end, command)),
             }
         }
     }
@@ -408,26 +408,26 @@ impl<'a, S: Shard> Round<'a, S> {
         if leading.leader_epoch != self.task.epoch {
             return false;
         }
-        let passed = |first: &Waiting<S::Reply>| first.until <= leading.high_watermark;
+        let passed = |first: &PendingResponse<S::Reply>| first.until <= leading.high_watermark;
         while self.waiting.front().is_some_and(passed)
             && let Some(first) = self.waiting.pop_front()
         {
             self.send(first.token, Ok(first.reply));
         }
-        let passed = |first: &(Offset, S::Order)| first.0 <= leading.high_watermark;
-        while self.ordered.front().is_some_and(passed)
-            && let Some((_, order)) = self.ordered.pop_front()
+        let passed = |first: &(Offset, S::Command)| first.0 <= leading.high_watermark;
+        while self.pending_commands.front().is_some_and(passed)
+            && let Some((_, command)) = self.pending_commands.pop_front()
         {
-            (self.task.orders)(self.task.partition.tp(), order);
+            (self.task.commands)(self.task.partition.tp(), command);
         }
         true
     }
 
     /// Fails the requests whose records were not committed in time. The records may still be committed later, and the
     /// clients retry.
-    fn give_up_waiting(&mut self) {
+    fn expire_waiting(&mut self) {
         let now = Instant::now();
-        while self.waiting.front().is_some_and(|first| first.give_up <= now)
+        while self.waiting.front().is_some_and(|first| first.expires_at <= now)
             && let Some(late) = self.waiting.pop_front()
         {
             self.send(late.token, Err(ErrorCode::CoordinatorNotAvailable));
@@ -442,9 +442,9 @@ impl<'a, S: Shard> Round<'a, S> {
         }
         // While the log is not writable, postpone the shard's timers.
         if shard.is_some_and(|due| due <= Instant::now()) && self.writable().is_err() {
-            shard = Some(Instant::now() + LOOK_AGAIN);
+            shard = Some(Instant::now() + WRITABLE_CHECK_INTERVAL);
         }
-        let waiting = self.waiting.front().map(|first| first.give_up);
+        let waiting = self.waiting.front().map(|first| first.expires_at);
         let far = Instant::now() + Duration::from_secs(3600);
         shard
             .into_iter()
@@ -453,25 +453,25 @@ impl<'a, S: Shard> Round<'a, S> {
             .map_or(far, |due| due.min(far))
     }
 
-    fn failed(mut self, refused: AppendRefused) -> End {
+    fn failed(mut self, refused: AppendRefused) -> StopReason {
         let why = journal::code_of(refused);
         for (_, asker) in self.asked.drain() {
-            refuse::<S>(asker, why);
+            reject::<S>(asker, why);
         }
-        End::Failed(refused)
+        StopReason::Failed(refused)
     }
 }
 
 /// The output of one round.
-struct Decided<S: Shard> {
-    outcome: Outcome<S::Reply, S::Order>,
+struct RoundOutput<S: Shard> {
+    outcome: Outcome<S::Reply, S::Command>,
     /// The size of its records, in bytes.
     bytes: usize,
     /// Whether it includes the tombstones for deleted topics.
     topics_forgotten: bool,
 }
 
-impl<S: Shard> Default for Decided<S> {
+impl<S: Shard> Default for RoundOutput<S> {
     fn default() -> Self {
         Self {
             outcome: Outcome::default(),
@@ -481,16 +481,16 @@ impl<S: Shard> Default for Decided<S> {
     }
 }
 
-impl<S: Shard> Decided<S> {
-    fn add(&mut self, outcome: Outcome<S::Reply, S::Order>) {
+impl<S: Shard> RoundOutput<S> {
+    fn add(&mut self, outcome: Outcome<S::Reply, S::Command>) {
         let sizes = outcome.records.iter().map(CoordinatorRecord::size);
         self.bytes += sizes.sum::<usize>();
         self.outcome.append(outcome);
     }
 }
 
-mod in_transactions;
 #[cfg(test)]
-mod orders;
+mod commands;
+mod in_transactions;
 #[cfg(test)]
 mod tests;

@@ -3,13 +3,13 @@
 use protocol::ErrorCode;
 use protocol::batch::{TransactionEnd, TransactionVersion};
 
-use super::initialize::{Who, next_instance};
-use super::shard::Step;
+use super::initialize::{InitRequester, next_instance};
+use super::shard::RequestEffect;
 use super::{EndTransaction, Producer, Status, Transaction, TransactionReply, TransactionShard};
 use crate::runtime::Now;
 
 impl TransactionShard {
-    pub(super) fn end(&self, now: Now, request: &EndTransaction) -> Result<Step, ErrorCode> {
+    pub(super) fn end(&self, now: Now, request: &EndTransaction) -> Result<RequestEffect, ErrorCode> {
         let known = self
             .transactions
             .get(&request.transactional_id)
@@ -20,22 +20,31 @@ impl TransactionShard {
         }
     }
 
-    /// Aborts the open transaction because another producer instance is initializing or, with [`Who::Current`], because
+    /// Aborts the open transaction because another producer instance is initializing or, with [`InitRequester::Current`], because
     /// it timed out. Both protocols bump the epoch, so that the producer with the old epoch learns that its transaction
     /// is over.
-    pub(super) fn abort_by_itself(&self, known: &Transaction, who: Who, now: Now) -> Transaction {
+    pub(super) fn abort_by_coordinator(
+        &self,
+        known: &Transaction,
+        requester: InitRequester,
+        now: Now,
+    ) -> Transaction {
         let version = self.config.level.version();
         let mut aborted = known.prepared(TransactionEnd::Abort, version, now.wall_ms);
         // This may be the maximum epoch, which no client receives. The next request then supplies a new producer id.
         aborted.producer = known.producer.next();
-        aborted.previous_producer_id = who.previous(known);
+        aborted.previous_producer_id = requester.previous(known);
         aborted
     }
 }
 
 /// Ends a transaction under protocol V1. The epoch does not change, so a late or retried request cannot be
 /// distinguished from a request for the next transaction.
-fn end_keeping_epoch(known: &Transaction, now: Now, request: &EndTransaction) -> Result<Step, ErrorCode> {
+fn end_keeping_epoch(
+    known: &Transaction,
+    now: Now,
+    request: &EndTransaction,
+) -> Result<RequestEffect, ErrorCode> {
     if request.producer.id != known.producer.id {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
@@ -46,13 +55,15 @@ fn end_keeping_epoch(known: &Transaction, now: Now, request: &EndTransaction) ->
         (Status::PrepareCommit | Status::PrepareAbort, _) => Err(ErrorCode::ConcurrentTransactions),
         (Status::Ongoing, end) => {
             let prepared = known.prepared(end, TransactionVersion::V1, now.wall_ms);
-            Ok(Step::Write(
+            Ok(RequestEffect::Write(
                 prepared,
                 Ok(TransactionReply::Producer(known.producer)),
             ))
         }
         (Status::CompleteCommit, TransactionEnd::Commit) | (Status::CompleteAbort, TransactionEnd::Abort) => {
-            Ok(Step::Answer(TransactionReply::Producer(known.producer)))
+            Ok(RequestEffect::Response(TransactionReply::Producer(
+                known.producer,
+            )))
         }
         (Status::Empty | Status::CompleteCommit | Status::CompleteAbort, _) => {
             Err(ErrorCode::InvalidTxnState)
@@ -62,13 +73,17 @@ fn end_keeping_epoch(known: &Transaction, now: Now, request: &EndTransaction) ->
 
 /// Ends a transaction under protocol V2 (KIP-890). The epoch is bumped, so a request with the previous epoch is a
 /// retry.
-fn end_raising_epoch(known: &Transaction, now: Now, request: &EndTransaction) -> Result<Step, ErrorCode> {
+fn end_raising_epoch(
+    known: &Transaction,
+    now: Now,
+    request: &EndTransaction,
+) -> Result<RequestEffect, ErrorCode> {
     if known.status.ending().is_some() {
         // Check this before the epoch, because the client may already use the epoch from this EndTxn.
         return Err(ErrorCode::ConcurrentTransactions);
     }
     if !known.is_written_by(request.producer) {
-        return answer_again(known, now, request);
+        return end_retried(known, now, request);
     }
     match (known.status, request.end) {
         (Status::Ongoing, _) | (_, TransactionEnd::Abort) => {
@@ -78,7 +93,10 @@ fn end_raising_epoch(known: &Transaction, now: Now, request: &EndTransaction) ->
             prepared.producer = known.producer.next();
             prepared.next_producer_id = (goes_on_as.id != known.producer.id).then_some(goes_on_as.id);
             prepared.previous_producer_id = Some(known.producer.id);
-            Ok(Step::Write(prepared, Ok(TransactionReply::Producer(goes_on_as))))
+            Ok(RequestEffect::Write(
+                prepared,
+                Ok(TransactionReply::Producer(goes_on_as)),
+            ))
         }
         // No partition was added, so nothing was written. A successful commit would refer to a different transaction.
         (_, TransactionEnd::Commit) => Err(ErrorCode::InvalidTxnState),
@@ -86,7 +104,7 @@ fn end_raising_epoch(known: &Transaction, now: Now, request: &EndTransaction) ->
 }
 
 /// Handles an EndTxn request from a producer that is not the current one, which may be a retry.
-fn answer_again(known: &Transaction, now: Now, request: &EndTransaction) -> Result<Step, ErrorCode> {
+fn end_retried(known: &Transaction, now: Now, request: &EndTransaction) -> Result<RequestEffect, ErrorCode> {
     if known.last() != Some(request.producer) {
         let foreign = request.producer.id != known.producer.id;
         return Err(if foreign {
@@ -98,13 +116,15 @@ fn answer_again(known: &Transaction, now: Now, request: &EndTransaction) -> Resu
     match (known.status, request.end) {
         (Status::CompleteCommit, TransactionEnd::Commit) | (Status::CompleteAbort, TransactionEnd::Abort) => {
             if known.producer.epoch <= Producer::LAST_EPOCH {
-                return Ok(Step::Answer(TransactionReply::Producer(known.producer)));
+                return Ok(RequestEffect::Response(TransactionReply::Producer(
+                    known.producer,
+                )));
             }
             // The coordinator aborted the transaction with the maximum epoch, and had no new producer id available.
             let mut rotated = known.completed(request.end, now.wall_ms);
             rotated.producer = next_instance(known.producer, request.fresh_producer_id)?;
             let reply = TransactionReply::Producer(rotated.producer);
-            Ok(Step::Write(rotated, Ok(reply)))
+            Ok(RequestEffect::Write(rotated, Ok(reply)))
         }
         (Status::CompleteCommit, TransactionEnd::Abort) => Err(ErrorCode::InvalidTxnState),
         // The transaction timed out before the commit.

@@ -2,12 +2,16 @@
 
 use protocol::{ErrorCode, ProducerId};
 
-use super::shard::Step;
+use super::shard::RequestEffect;
 use super::{InitializeProducer, Producer, Status, Transaction, TransactionReply, TransactionShard};
 use crate::runtime::Now;
 
 impl TransactionShard {
-    pub(super) fn initialize(&self, now: Now, request: &InitializeProducer) -> Result<Step, ErrorCode> {
+    pub(super) fn initialize(
+        &self,
+        now: Now,
+        request: &InitializeProducer,
+    ) -> Result<RequestEffect, ErrorCode> {
         let fresh = request.fresh_producer_id;
         let timeout_ms = request.timeout_ms;
         let Some(known) = self.transactions.get(&request.transactional_id) else {
@@ -17,30 +21,37 @@ impl TransactionShard {
         if known.status.ending().is_some() {
             return Err(ErrorCode::ConcurrentTransactions);
         }
-        let who = Who::of(request.current, known).ok_or(ErrorCode::ProducerFenced)?;
+        let requester = InitRequester::of(request.current, known).ok_or(ErrorCode::ProducerFenced)?;
         if known.status == Status::Ongoing {
             // The client retries, and receives its epoch once all markers are written.
-            let aborted = self.abort_by_itself(known, who, now);
-            return Ok(Step::Write(aborted, Err(ErrorCode::ConcurrentTransactions)));
+            let aborted = self.abort_by_coordinator(known, requester, now);
+            return Ok(RequestEffect::Write(
+                aborted,
+                Err(ErrorCode::ConcurrentTransactions),
+            ));
         }
-        let producer = match who {
-            Who::Repeating if known.producer.epoch <= Producer::LAST_EPOCH => {
+        let producer = match requester {
+            InitRequester::Retrying if known.producer.epoch <= Producer::LAST_EPOCH => {
                 if known.status == Status::Empty {
-                    return Ok(Step::Answer(TransactionReply::Producer(known.producer)));
+                    return Ok(RequestEffect::Response(TransactionReply::Producer(
+                        known.producer,
+                    )));
                 }
                 known.producer
             }
-            Who::Anew | Who::Current | Who::Repeating => next_instance(known.producer, fresh)?,
+            InitRequester::NewInstance | InitRequester::Current | InitRequester::Retrying => {
+                next_instance(known.producer, fresh)?
+            }
         };
         let mut initialized = known.initialized(producer, timeout_ms, now.wall_ms);
-        initialized.previous_producer_id = who.previous(known);
+        initialized.previous_producer_id = requester.previous(known);
         Ok(answered(initialized))
     }
 }
 
-fn answered(transaction: Transaction) -> Step {
+fn answered(transaction: Transaction) -> RequestEffect {
     let reply = TransactionReply::Producer(transaction.producer);
-    Step::Write(transaction, Ok(reply))
+    RequestEffect::Write(transaction, Ok(reply))
 }
 
 /// Returns the producer with the next epoch, or the `fresh` producer id if the epochs are exhausted.
@@ -56,22 +67,22 @@ pub(super) fn next_instance(producer: Producer, fresh: Option<ProducerId>) -> Re
 
 /// The kind of producer that requests a new epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Who {
+pub(super) enum InitRequester {
     /// A client that has just started. It permanently fences all earlier instances.
-    Anew,
+    NewInstance,
     /// The instance that has the current epoch.
     Current,
     /// The current instance, retrying because it missed the response with the current epoch.
-    Repeating,
+    Retrying,
 }
 
-impl Who {
+impl InitRequester {
     /// Classifies the request's producer. Returns `None` for a fenced instance.
     fn of(current: Option<Producer>, known: &Transaction) -> Option<Self> {
         match current {
-            None => Some(Self::Anew),
+            None => Some(Self::NewInstance),
             Some(producer) if known.is_written_by(producer) => Some(Self::Current),
-            Some(producer) if Some(producer) == known.last() => Some(Self::Repeating),
+            Some(producer) if Some(producer) == known.last() => Some(Self::Retrying),
             Some(_) => None,
         }
     }
@@ -79,9 +90,9 @@ impl Who {
     /// Returns the previous producer id to store, so that a retry is recognized.
     pub(super) fn previous(self, known: &Transaction) -> Option<ProducerId> {
         match self {
-            Self::Anew => None,
+            Self::NewInstance => None,
             Self::Current => Some(known.producer.id),
-            Self::Repeating => known.previous_producer_id,
+            Self::Retrying => known.previous_producer_id,
         }
     }
 }

@@ -3,88 +3,93 @@
 use protocol::batch::EndMarker;
 
 use super::{
-    Decision, MarkerOrder, MarkerReport, MarkersAre, Outcome, Partitions, TransactionShard, TransactionalId,
+    MarkerCommand, MarkerCommandId, MarkerReport, MarkerResult, Outcome, Partitions, TransactionShard,
+    TransactionalId,
 };
-use crate::runtime::{Barrier, Now, Order};
+use crate::runtime::{Barrier, Command, Now};
 
 /// The markers that an ending transaction still needs before it is complete.
 #[derive(Debug)]
-pub(super) struct Unmarked {
+pub(super) struct PendingMarkers {
     /// The partitions whose markers have not been confirmed. It may be empty.
     pub(super) partitions: Partitions,
     /// The command in progress. Reports for an earlier command are ignored, because this command's markers may still be
     /// in flight to the same partitions and would end the next transaction.
-    ordered: Option<Decision>,
+    in_progress: Option<MarkerCommandId>,
 }
 
-impl Unmarked {
+impl PendingMarkers {
     /// Creates the entry with no command in progress.
     pub(super) fn new(partitions: Partitions) -> Self {
-        let ordered = None;
-        Self { partitions, ordered }
+        let in_progress = None;
+        Self {
+            partitions,
+            in_progress,
+        }
     }
 }
 
 impl TransactionShard {
     /// Emits a command to write a prepared transaction's missing markers once its prepare record is committed.
     /// Completes the transaction if no markers are missing.
-    pub(super) fn order_markers(&mut self, now: Now, id: &TransactionalId, outcome: &mut Outcome) {
-        let (Some(transaction), Some(unmarked)) = (self.transactions.get(id), self.unmarked.get_mut(id))
+    pub(super) fn request_markers(&mut self, now: Now, id: &TransactionalId, outcome: &mut Outcome) {
+        let (Some(transaction), Some(pending_markers)) =
+            (self.transactions.get(id), self.pending_markers.get_mut(id))
         else {
             return;
         };
         let Some(end) = transaction.status.ending() else {
             return;
         };
-        if unmarked.partitions.is_empty() {
+        if pending_markers.partitions.is_empty() {
             let completed = transaction.completed(end, now.wall_ms);
-            self.unmarked.remove(id);
+            self.pending_markers.remove(id);
             self.write(now, id, completed, outcome);
             return;
         }
-        let decision = Decision {
+        let command_id = MarkerCommandId {
             coordinator_epoch: self.epoch,
             decided_ms: transaction.updated_ms,
             ordered_ms: now.instant_ms,
         };
-        unmarked.ordered = Some(decision);
-        let order = MarkerOrder {
+        pending_markers.in_progress = Some(command_id);
+        let command = MarkerCommand {
             transactional_id: id.clone(),
-            decision,
+            command_id,
             producer: transaction.producer,
             marker: EndMarker {
                 end,
                 coordinator_epoch: self.epoch,
             },
             version: transaction.version,
-            partitions: unmarked.partitions.clone(),
+            partitions: pending_markers.partitions.clone(),
         };
         let after = Barrier::Committed;
-        outcome.orders.push(Order { order, after });
+        outcome.commands.push(Command { command, after });
     }
 
     /// Handles a report about markers, and completes the transaction when the last one is confirmed.
-    pub(super) fn take_report(&mut self, now: Now, report: MarkerReport, outcome: &mut Outcome) {
+    pub(super) fn on_marker_report(&mut self, now: Now, report: MarkerReport, outcome: &mut Outcome) {
         let id = report.transactional_id;
-        let Some(unmarked) = self.unmarked.get_mut(&id) else {
+        let Some(pending_markers) = self.pending_markers.get_mut(&id) else {
             return;
         };
-        if unmarked.ordered != Some(report.decision) {
+        if pending_markers.in_progress != Some(report.command_id) {
             return;
         }
         match report.markers {
-            MarkersAre::Settled(settled) => {
-                unmarked.partitions = unmarked.partitions.without(&settled);
-                if unmarked.partitions.is_empty() {
-                    self.order_markers(now, &id, outcome);
+            MarkerResult::Settled(settled) => {
+                pending_markers.partitions = pending_markers.partitions.without(&settled);
+                if pending_markers.partitions.is_empty() {
+                    self.request_markers(now, &id, outcome);
                 }
             }
-            MarkersAre::Refused => {
-                unmarked.ordered = None;
+            MarkerResult::Refused => {
+                pending_markers.in_progress = None;
                 let again = now
                     .instant_ms
                     .saturating_add(self.config.timeout_check_interval_ms);
-                self.unordered.insert((again, id));
+                self.marker_retries.insert((again, id));
             }
         }
     }

@@ -29,6 +29,7 @@ mod config;
 mod end;
 mod ids;
 mod initialize;
+mod maintenance;
 mod markers;
 mod partitions;
 pub mod record;
@@ -37,16 +38,15 @@ mod shard;
 mod state;
 #[cfg(test)]
 mod tests;
-mod upkeep;
 mod views;
 
 pub use config::{FeatureLevel, TransactionConfig};
 pub use ids::{Producer, TransactionalId};
 pub use partitions::Partitions;
 pub use request::{
-    AddPartitions, Decision, EndTransaction, InitializeProducer, MarkerOrder, MarkerReport, MarkersAre,
-    Outcome, Reply, TransactionReply, TransactionRequest, VerifyPartitions,
+    AddPartitions, EndTransaction, InitializeProducer, MarkerCommand, MarkerCommandId, MarkerReport,
+    MarkerResult, Outcome, Reply, TransactionReply, TransactionRequest, VerifyPartitions,
 };
 pub use shard::TransactionShard;
 pub use state::{Status, Transaction};
-pub use views::{Census, ListFilter, ListedTransaction, TransactionView};
+pub use views::{ListFilter, ListedTransaction, TransactionStats, TransactionView};

@@ -49,7 +49,7 @@ pub enum RecordError {
 
 /// The encoding of a value: plain lengths, or compact lengths with tagged fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum ValueEncoding {
     Plain,
     Compact,
 }
@@ -58,7 +58,7 @@ enum Form {
 pub(super) fn largest_size(id: &TransactionalId, transaction: &Transaction) -> usize {
     /// The maximum size of the three tagged fields.
     const TAGS: usize = 3 * 10;
-    let value = encode_value(transaction, Form::Plain);
+    let value = encode_value(transaction, ValueEncoding::Plain);
     let record = CoordinatorRecord {
         key: encode_key(id),
         value: Some(value),
@@ -77,9 +77,9 @@ pub fn encode(
 ) -> CoordinatorRecord {
     let value = transaction.map(|transaction| {
         let form = if level > FeatureLevel::Plain || !tags(transaction).is_empty() {
-            Form::Compact
+            ValueEncoding::Compact
         } else {
-            Form::Plain
+            ValueEncoding::Plain
         };
         encode_value(transaction, form)
     });
@@ -96,10 +96,10 @@ fn encode_key(id: &TransactionalId) -> Bytes {
     key.finish()
 }
 
-fn encode_value(transaction: &Transaction, form: Form) -> Bytes {
+fn encode_value(transaction: &Transaction, form: ValueEncoding) -> Bytes {
     let mut value = Writer::default();
-    value.i16(i16::from(form == Form::Compact));
-    value.flexible = form == Form::Compact;
+    value.i16(i16::from(form == ValueEncoding::Compact));
+    value.flexible = form == ValueEncoding::Compact;
     value.i64(transaction.producer.id.0);
     value.i16(transaction.producer.epoch.0);
     value.i32(transaction.timeout_ms);

@@ -10,7 +10,7 @@ use super::{ListFilter, ListedTransaction, Partitions, Producer, TransactionView
 use crate::runtime;
 
 /// The records, responses and marker commands that an event produced.
-pub type Outcome = runtime::Outcome<Reply, MarkerOrder>;
+pub type Outcome = runtime::Outcome<Reply, MarkerCommand>;
 
 /// A response or an error. The error codes are those of the latest versions of Kafka's APIs.
 pub type Reply = Result<TransactionReply, ErrorCode>;
@@ -93,7 +93,7 @@ pub struct EndTransaction {
 /// Identifies a marker command by its coordinator epoch, the prepare record's timestamp and the time of issue. Reports
 /// carry it, because a report for an earlier command says nothing about the markers now in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Decision {
+pub struct MarkerCommandId {
     pub(super) coordinator_epoch: CoordinatorEpoch,
     pub(super) decided_ms: i64,
     /// The time of issue on the shard task's clock, which keeps running across reloads of the shard.
@@ -110,11 +110,11 @@ pub struct Decision {
 /// in flight. Under protocol V1 the next transaction has the same epoch, so a marker that is still in flight after this
 /// transaction completes would end the next one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MarkerOrder {
+pub struct MarkerCommand {
     /// The transactional id.
     pub transactional_id: TransactionalId,
     /// The command's id, which its reports must carry.
-    pub decision: Decision,
+    pub command_id: MarkerCommandId,
     /// The producer id and epoch for the markers.
     pub producer: Producer,
     /// The transaction's result and this coordinator's epoch.
@@ -131,14 +131,14 @@ pub struct MarkerReport {
     /// The command's transactional id.
     pub transactional_id: TransactionalId,
     /// The command's id.
-    pub decision: Decision,
+    pub command_id: MarkerCommandId,
     /// The result.
-    pub markers: MarkersAre,
+    pub markers: MarkerResult,
 }
 
 /// The result of writing markers.
 #[derive(Clone, Debug)]
-pub enum MarkersAre {
+pub enum MarkerResult {
     /// The markers are committed in these partitions, or the partitions are deleted. A partition counts as deleted if
     /// it is missing from a cluster image that is at least as new as this coordinator's leadership.
     Settled(Partitions),

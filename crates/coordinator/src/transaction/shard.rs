@@ -5,19 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::batch::TransactionVersion;
 use protocol::{CoordinatorEpoch, ErrorCode};
 
-use super::markers::Unmarked;
+use super::markers::PendingMarkers;
 use super::record::{self, RecordError};
 use super::{
     AddPartitions, Outcome, Partitions, Producer, Reply, Status, Transaction, TransactionConfig,
     TransactionReply, TransactionRequest, TransactionalId, VerifyPartitions,
 };
-use crate::runtime::{Answer, Barrier, Now, ReplyToken};
+use crate::runtime::{Barrier, Now, ReplyToken, Response};
 
 /// The effect of an accepted request.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum RequestEffect {
     /// Respond without changing any state.
-    Answer(TransactionReply),
+    Response(TransactionReply),
     /// Write this new state, and then respond.
     Write(Transaction, Reply),
 }
@@ -36,9 +36,9 @@ pub struct TransactionShard {
     /// The deadline of each open transaction, on the clock of [`Now::instant_ms`].
     pub(super) open: BTreeMap<TransactionalId, u64>,
     /// The missing markers of each ending transaction.
-    pub(super) unmarked: BTreeMap<TransactionalId, Unmarked>,
+    pub(super) pending_markers: BTreeMap<TransactionalId, PendingMarkers>,
     /// The ending transactions without a marker command in progress, by the time at which to issue one.
-    pub(super) unordered: BTreeSet<(u64, TransactionalId)>,
+    pub(super) marker_retries: BTreeSet<(u64, TransactionalId)>,
     /// The time of the next check for timed-out transactions. `None` until the shard is loaded.
     pub(super) next_timeout_check: Option<u64>,
     /// The time of the next check for expired transactional ids.
@@ -53,8 +53,8 @@ impl TransactionShard {
             epoch: CoordinatorEpoch(0),
             transactions: BTreeMap::new(),
             open: BTreeMap::new(),
-            unmarked: BTreeMap::new(),
-            unordered: BTreeSet::new(),
+            pending_markers: BTreeMap::new(),
+            marker_retries: BTreeSet::new(),
             next_timeout_check: None,
             next_expiration_check: None,
         }
@@ -89,7 +89,7 @@ impl TransactionShard {
     pub fn handle(&mut self, now: Now, token: ReplyToken, request: TransactionRequest) -> Outcome {
         let mut outcome = Outcome::default();
         let (reply, after) = self.reply(now, request, &mut outcome);
-        outcome.replies.push(Answer { token, reply, after });
+        outcome.replies.push(Response { token, reply, after });
         outcome
     }
 
@@ -121,16 +121,16 @@ impl TransactionShard {
                 (request.transactional_id, step)
             }
             TransactionRequest::Report(report) => {
-                self.take_report(now, report, outcome);
+                self.on_marker_report(now, report, outcome);
                 return (Ok(TransactionReply::Done), Barrier::Now);
             }
             TransactionRequest::Verify(request) => {
                 let reply = self.verify(&request);
-                (request.transactional_id, reply.map(Step::Answer))
+                (request.transactional_id, reply.map(RequestEffect::Response))
             }
             TransactionRequest::Describe(id) => {
                 let reply = self.describe(&id);
-                (id, reply.map(Step::Answer))
+                (id, reply.map(RequestEffect::Response))
             }
             TransactionRequest::List(filter) => {
                 let listed = TransactionReply::Listed(self.list(&filter, now));
@@ -142,8 +142,8 @@ impl TransactionShard {
             Err(refused) if refused.is_retriable() => (Err(refused), Barrier::Now),
             // Clients treat other errors as final, so they must not depend on state that a failover could undo.
             Err(refused) => (Err(refused), Barrier::Committed),
-            Ok(Step::Answer(reply)) => (Ok(reply), Barrier::Committed),
-            Ok(Step::Write(transaction, reply)) => {
+            Ok(RequestEffect::Response(reply)) => (Ok(reply), Barrier::Committed),
+            Ok(RequestEffect::Write(transaction, reply)) => {
                 self.write(now, &id, transaction, outcome);
                 (reply, Barrier::Committed)
             }
@@ -173,7 +173,7 @@ impl TransactionShard {
         }
     }
 
-    fn add(&self, now: Now, request: AddPartitions) -> (TransactionalId, Result<Step, ErrorCode>) {
+    fn add(&self, now: Now, request: AddPartitions) -> (TransactionalId, Result<RequestEffect, ErrorCode>) {
         let id = request.transactional_id;
         let step = self.joined(now, &id, request.producer, request.partitions, request.version);
         (id, step)
@@ -186,7 +186,7 @@ impl TransactionShard {
         producer: Producer,
         partitions: Partitions,
         version: TransactionVersion,
-    ) -> Result<Step, ErrorCode> {
+    ) -> Result<RequestEffect, ErrorCode> {
         let known = self.transactions.get(id);
         let known = known.ok_or(ErrorCode::InvalidProducerIdMapping)?;
         if known.status.ending().is_some() {
@@ -200,13 +200,13 @@ impl TransactionShard {
             return Err(ErrorCode::ProducerFenced);
         }
         if partitions.without(&known.partitions).is_empty() {
-            return Ok(Step::Answer(TransactionReply::Done));
+            return Ok(RequestEffect::Response(TransactionReply::Done));
         }
         let joined = known.joined(partitions, version, now.wall_ms);
         if record::largest_size(id, &joined) > self.config.max_record_bytes {
             return Err(ErrorCode::TransactionAbortable);
         }
-        Ok(Step::Write(joined, Ok(TransactionReply::Done)))
+        Ok(RequestEffect::Write(joined, Ok(TransactionReply::Done)))
     }
 
     fn verify(&self, request: &VerifyPartitions) -> Result<TransactionReply, ErrorCode> {
@@ -251,12 +251,12 @@ impl TransactionShard {
         }
         let is_decided = transaction.status.ending().is_some();
         if is_decided {
-            let unmarked = Unmarked::new(transaction.partitions.clone());
-            self.unmarked.insert(id.clone(), unmarked);
+            let pending_markers = PendingMarkers::new(transaction.partitions.clone());
+            self.pending_markers.insert(id.clone(), pending_markers);
         }
         self.transactions.insert(id.clone(), transaction);
         if is_decided {
-            self.order_markers(now, id, outcome);
+            self.request_markers(now, id, outcome);
         }
     }
 }

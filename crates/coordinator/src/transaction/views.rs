@@ -53,7 +53,7 @@ pub struct ListFilter {
 
 /// Statistics about a shard's transactional ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Census {
+pub struct TransactionStats {
     /// The number of ids in each state.
     pub ids: BTreeMap<Status, usize>,
     /// The start time of the oldest transaction that is still open in any partition, in milliseconds since 1970.
@@ -67,14 +67,17 @@ impl TransactionShard {
             .transactions
             .get(id)
             .ok_or(ErrorCode::TransactionalIdNotFound)?;
-        let unmarked = self.unmarked.get(id).map(|unmarked| &unmarked.partitions);
+        let pending_markers = self
+            .pending_markers
+            .get(id)
+            .map(|pending_markers| &pending_markers.partitions);
         Ok(TransactionReply::Described(TransactionView {
             transactional_id: id.clone(),
             status: known.status,
             producer: known.producer,
             timeout_ms: known.timeout_ms,
             started_ms: known.started_ms,
-            partitions: unmarked.unwrap_or(&known.partitions).clone(),
+            partitions: pending_markers.unwrap_or(&known.partitions).clone(),
         }))
     }
 
@@ -107,10 +110,10 @@ impl TransactionShard {
     }
 
     /// Returns the shard's statistics, for metrics.
-    pub fn census(&self) -> Census {
-        let mut census = Census {
+    pub fn census(&self) -> TransactionStats {
+        let mut census = TransactionStats {
             oldest_open_ms: self.oldest_open_ms(),
-            ..Census::default()
+            ..TransactionStats::default()
         };
         for transaction in self.transactions.values() {
             *census.ids.entry(transaction.status).or_default() += 1;
@@ -119,7 +122,7 @@ impl TransactionShard {
     }
 
     fn oldest_open_ms(&self) -> Option<i64> {
-        let open = self.open.keys().chain(self.unmarked.keys());
+        let open = self.open.keys().chain(self.pending_markers.keys());
         open.filter_map(|id| self.transactions.get(id)?.started_ms).min()
     }
 }

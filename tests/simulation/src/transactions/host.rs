@@ -18,13 +18,13 @@ pub(super) struct Host<S: Shard, A> {
     tokens: u64,
     asked: BTreeMap<ReplyToken, A>,
     waiting: VecDeque<(Offset, ReplyToken, S::Reply)>,
-    ordered: VecDeque<(Offset, S::Order)>,
+    ordered: VecDeque<(Offset, S::Command)>,
 }
 
 /// What leaves a shard.
 pub(super) struct Leaving<S: Shard, A> {
     pub(super) replies: Vec<(A, Result<S::Reply, ErrorCode>)>,
-    pub(super) orders: Vec<S::Order>,
+    pub(super) orders: Vec<S::Command>,
 }
 
 impl<S: Shard, A> Default for Leaving<S, A> {
@@ -154,7 +154,7 @@ impl<S: Shard, A> Host<S, A> {
         Ok(placed)
     }
 
-    fn write(&mut self, log: &mut Log, outcome: Outcome<S::Reply, S::Order>) -> Leaving<S, A> {
+    fn write(&mut self, log: &mut Log, outcome: Outcome<S::Reply, S::Command>) -> Leaving<S, A> {
         if !outcome.records.is_empty() {
             let content = Content::Records(outcome.records.clone());
             let placed = log.append(Origin::Coordinator(Permit::Inside), None, content);
@@ -163,7 +163,7 @@ impl<S: Shard, A> Host<S, A> {
         self.leave(outcome)
     }
 
-    fn leave(&mut self, outcome: Outcome<S::Reply, S::Order>) -> Leaving<S, A> {
+    fn leave(&mut self, outcome: Outcome<S::Reply, S::Command>) -> Leaving<S, A> {
         let mut leaving = Leaving::default();
         for answer in outcome.replies {
             match answer.after {
@@ -175,10 +175,10 @@ impl<S: Shard, A> Host<S, A> {
                 Barrier::Committed => self.waiting.push_back((self.end, answer.token, answer.reply)),
             }
         }
-        for order in outcome.orders {
+        for order in outcome.commands {
             match order.after {
-                Barrier::Now => leaving.orders.push(order.order),
-                Barrier::Committed => self.ordered.push_back((self.end, order.order)),
+                Barrier::Now => leaving.orders.push(order.command),
+                Barrier::Committed => self.ordered.push_back((self.end, order.command)),
             }
         }
         leaving

@@ -1,6 +1,6 @@
 //! Markers: how transactions end in the partitions that they have touched.
 //!
-//! A coordinator's shard decides and orders ([`MarkerOrder`](coordinator::transaction::MarkerOrder)); [`write_markers`]
+//! A coordinator's shard decides and orders ([`MarkerCommand`](coordinator::transaction::MarkerCommand)); [`write_markers`]
 //! sees to the orders of all shards on this broker; the partitions' leaders write.
 
 mod here;

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coordinator::transaction::{
-    MarkerOrder, MarkerReport, MarkersAre, Partitions, Producer, TransactionalId,
+    MarkerCommand, MarkerReport, MarkerResult, Partitions, Producer, TransactionalId,
 };
 use metadata::ClusterImage;
 use protocol::batch::{EndMarker, TransactionVersion};
@@ -121,7 +121,7 @@ enum Reporting {
 
 #[derive(Debug)]
 struct Pending {
-    order: MarkerOrder,
+    order: MarkerCommand,
     standing: Standing,
     /// Those that are not settled.
     markers: BTreeMap<Place, Marker>,
@@ -130,7 +130,7 @@ struct Pending {
     settled: Partitions,
     reporting: Reporting,
     /// The order that takes this one's place.
-    next: Option<MarkerOrder>,
+    next: Option<MarkerCommand>,
     /// The first check that begins after the latest order arrived.
     decisive_check: MetadataCheck,
     /// Whether a marker waits for that check.
@@ -152,7 +152,7 @@ pub(super) struct PendingMarkers {
 
 impl PendingMarkers {
     /// Takes an order. It takes the place of an earlier one of the same transactional id.
-    pub(super) fn take(&mut self, order: MarkerOrder, now: Instant) {
+    pub(super) fn take(&mut self, order: MarkerCommand, now: Instant) {
         debug_assert!(
             !order.partitions.is_empty(),
             "nothing would ever be reported: {order:?}"
@@ -188,7 +188,7 @@ impl PendingMarkers {
             return;
         };
         // An order that has been replaced since has nothing more to be told.
-        if pending.order.decision != report.decision {
+        if pending.order.command_id != report.command_id {
             return;
         }
         pending.reported(&report.markers, answer, now);
@@ -258,7 +258,7 @@ enum Next {
 }
 
 impl Pending {
-    fn new(order: MarkerOrder, decisive_check: MetadataCheck, now: Instant) -> Self {
+    fn new(order: MarkerCommand, decisive_check: MetadataCheck, now: Instant) -> Self {
         let waits = Marker::Waits {
             until: now,
             tried: None,
@@ -316,12 +316,12 @@ impl Pending {
         self.markers.insert(place.clone(), waits);
     }
 
-    fn reported(&mut self, told: &MarkersAre, answer: Result<(), ErrorCode>, now: Instant) {
+    fn reported(&mut self, told: &MarkerResult, answer: Result<(), ErrorCode>, now: Instant) {
         self.reporting = Reporting::From(now);
         match (answer, told) {
-            (Ok(()), MarkersAre::Settled(partitions)) => self.settled = self.settled.without(partitions),
+            (Ok(()), MarkerResult::Settled(partitions)) => self.settled = self.settled.without(partitions),
             // What is left is ordered again: by the coordinator after a while, or by whoever is in its place.
-            (Ok(()), MarkersAre::Refused) | (Err(ErrorCode::NotCoordinator), _) => {
+            (Ok(()), MarkerResult::Refused) | (Err(ErrorCode::NotCoordinator), _) => {
                 self.standing = Standing::Over;
             }
             (Err(_), _) => self.reporting = Reporting::From(now + REPORT_PAUSE),
@@ -351,7 +351,7 @@ impl Pending {
         }
         match self.standing {
             Standing::Over if self.on_their_way == 0 => Next::Done,
-            Standing::Refused if self.on_their_way == 0 => self.report(now, MarkersAre::Refused, todo),
+            Standing::Refused if self.on_their_way == 0 => self.report(now, MarkerResult::Refused, todo),
             Standing::Over | Standing::Refused => Next::Event,
             Standing::Writing => {
                 let again = self.send(now, find, checked, todo);
@@ -422,10 +422,10 @@ impl Pending {
         if self.settled.is_empty() || !self.markers.values().all(is_late) {
             return Next::Event;
         }
-        self.report(now, MarkersAre::Settled(self.settled.clone()), todo)
+        self.report(now, MarkerResult::Settled(self.settled.clone()), todo)
     }
 
-    fn report(&mut self, now: Instant, markers: MarkersAre, todo: &mut Todo) -> Next {
+    fn report(&mut self, now: Instant, markers: MarkerResult, todo: &mut Todo) -> Next {
         match self.reporting {
             Reporting::From(then) if now < then => return Next::At(then),
             Reporting::OnItsWay => return Next::Event,
@@ -434,7 +434,7 @@ impl Pending {
         self.reporting = Reporting::OnItsWay;
         todo.reports.push(MarkerReport {
             transactional_id: self.order.transactional_id.clone(),
-            decision: self.order.decision,
+            command_id: self.order.command_id,
             markers,
         });
         Next::Event

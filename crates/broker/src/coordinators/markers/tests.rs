@@ -158,8 +158,8 @@ impl World {
     /// Commits what the coordinator decided, and passes its orders on.
     fn commit(&mut self, outcome: Outcome) -> Option<Reply> {
         self.log.extend(outcome.records);
-        for order in outcome.orders {
-            self.pending.take(order.order, self.now);
+        for order in outcome.commands {
+            self.pending.take(order.command, self.now);
         }
         outcome.replies.into_iter().next().map(|answer| answer.reply)
     }

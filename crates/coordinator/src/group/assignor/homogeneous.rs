@@ -14,9 +14,9 @@ use std::{
 use protocol::TopicId;
 
 use super::{
-    Assignment, MemberSpec, Place, TopicPartition,
+    Assignment, MemberIndex, MemberSpec, TopicPartition,
     racks::Racks,
-    uniform::{bring_near, former_owners},
+    uniform::{former_owners, improve_locality},
 };
 use crate::group::{
     ids::MemberId,
@@ -55,13 +55,13 @@ pub(super) fn assign(
     for (kept, share) in kept.iter_mut().zip(shares) {
         kept.extend(free.by_ref().take(share - kept.len()));
     }
-    let mut owned: Vec<(TopicPartition, Place)> = kept
+    let mut owned: Vec<(TopicPartition, MemberIndex)> = kept
         .into_iter()
         .enumerate()
         .flat_map(|(place, partitions)| partitions.into_iter().map(move |partition| (partition, place)))
         .collect();
     if let Some(racks) = Racks::of(members, topics.into_iter()) {
-        bring_near(&mut owned, &former_owners(members), &racks, view);
+        improve_locality(&mut owned, &former_owners(members), &racks, view);
     }
     let mut assignments = vec![Assignment::new(); members.len()];
     for ((topic, partition), owner) in owned {

@@ -10,7 +10,7 @@
 
 mod exchange;
 mod homogeneous;
-mod market;
+mod rack_swaps;
 mod racks;
 mod range;
 #[cfg(test)]
@@ -32,7 +32,7 @@ pub type Assignment = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 type TopicPartition = (TopicId, PartitionIndex);
 
 /// A member's index in the assignor's sorted list of members.
-type Place = usize;
+type MemberIndex = usize;
 
 /// An assignor's input for one member.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +51,7 @@ pub struct MemberSpec<'a> {
 
 /// The input of an assignor.
 #[derive(Clone, Debug)]
-pub struct Problem<'a> {
+pub struct GroupSpec<'a> {
     /// The group's members. Their order does not affect the result.
     pub members: Vec<MemberSpec<'a>>,
     /// The cluster's topics.
@@ -85,15 +85,15 @@ impl AssignorKind {
     }
 
     /// Computes the target assignment. The result has an entry for every member.
-    pub fn assign(self, problem: &Problem<'_>) -> BTreeMap<MemberId, Assignment> {
+    pub fn assign(self, spec: &GroupSpec<'_>) -> BTreeMap<MemberId, Assignment> {
         match self {
-            Self::Uniform => uniform::assign(problem),
-            Self::Range => range::assign(problem),
+            Self::Uniform => uniform::assign(spec),
+            Self::Range => range::assign(spec),
         }
     }
 }
 
-impl Problem<'_> {
+impl GroupSpec<'_> {
     /// Whether all members subscribe to the same topics.
     fn is_homogeneous(&self) -> bool {
         let same = |one: &MemberSpec<'_>, other: &MemberSpec<'_>| {

@@ -13,18 +13,18 @@ use std::{
     sync::Arc,
 };
 
-use super::{MemberSpec, Place};
+use super::{MemberIndex, MemberSpec};
 use crate::group::topics::TopicView;
 
 /// A rack's index in [`Racks`].
-pub(super) type Rack = usize;
+pub(super) type RackIndex = usize;
 
 /// The racks that contain both members and replicas.
 #[derive(Debug)]
 pub(super) struct Racks<'p> {
-    numbers: BTreeMap<&'p str, Rack>,
+    numbers: BTreeMap<&'p str, RackIndex>,
     /// Each member's rack, by member index. Members without any local partition share the index after the last rack.
-    of_members: Vec<Rack>,
+    of_members: Vec<RackIndex>,
 }
 
 impl<'p> Racks<'p> {
@@ -37,7 +37,7 @@ impl<'p> Racks<'p> {
         if told.is_empty() {
             return None;
         }
-        let mut numbers: BTreeMap<&'p str, Rack> = BTreeMap::new();
+        let mut numbers: BTreeMap<&'p str, RackIndex> = BTreeMap::new();
         for rack in topics.flat_map(|topic| &topic.racks).flatten() {
             if numbers.len() == told.len() {
                 break;
@@ -64,12 +64,12 @@ impl<'p> Racks<'p> {
     }
 
     /// Returns a member's rack.
-    pub(super) fn of_member(&self, place: Place) -> Rack {
+    pub(super) fn of_member(&self, place: MemberIndex) -> RackIndex {
         self.of_members[place]
     }
 
     /// Returns the index of each known rack among these replica racks, without duplicates.
-    pub(super) fn near(&self, replicas: &BTreeSet<Arc<str>>) -> impl Iterator<Item = Rack> {
+    pub(super) fn near(&self, replicas: &BTreeSet<Arc<str>>) -> impl Iterator<Item = RackIndex> {
         replicas
             .iter()
             .filter_map(|rack| self.numbers.get(&**rack).copied())

@@ -15,25 +15,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::{PartitionIndex, TopicId};
 
 use super::{
-    Assignment, MemberSpec, Place, Problem,
-    exchange::{Lot, exchange},
-    racks::{Rack, Racks},
+    Assignment, GroupSpec, MemberIndex, MemberSpec,
+    exchange::{AssignmentUnit, exchange},
+    racks::{RackIndex, Racks},
 };
 use crate::group::{ids::MemberId, topics::TopicView};
 
 /// A set of topics that have the same subscribers.
-struct Subscribed<'p> {
-    by: Vec<Place>,
+struct SubscribedTopics<'p> {
+    by: Vec<MemberIndex>,
     topics: Vec<&'p TopicView>,
 }
 
-pub(super) fn assign(problem: &Problem<'_>) -> BTreeMap<MemberId, Assignment> {
-    let members = in_order(problem);
-    let subscribed = subscribed(problem, &members);
+pub(super) fn assign(spec: &GroupSpec<'_>) -> BTreeMap<MemberId, Assignment> {
+    let members = in_order(spec);
+    let subscribed = subscribed(spec, &members);
     let topics = subscribed.iter().flat_map(|subscribed| &subscribed.topics);
     let racks = Racks::of(&members, topics.copied());
     let mut assignments = vec![Assignment::new(); members.len()];
-    for Subscribed { by, topics } in subscribed {
+    for SubscribedTopics { by, topics } in subscribed {
         let mut alike: BTreeMap<usize, Vec<&TopicView>> = BTreeMap::new();
         for topic in topics {
             alike.entry(topic.partition_count()).or_default().push(topic);
@@ -41,7 +41,7 @@ pub(super) fn assign(problem: &Problem<'_>) -> BTreeMap<MemberId, Assignment> {
         for (partitions, topics) in alike {
             let mut owners = cut(partitions, &by);
             if let Some(racks) = &racks {
-                bring_near(&mut owners, &topics, racks);
+                improve_locality(&mut owners, &topics, racks);
             }
             for (owner, share) in shares(&owners) {
                 for topic in &topics {
@@ -55,35 +55,35 @@ pub(super) fn assign(problem: &Problem<'_>) -> BTreeMap<MemberId, Assignment> {
 }
 
 /// Sorts the members: static members by instance id, then dynamic members by member id.
-fn in_order<'p>(problem: &Problem<'p>) -> Vec<MemberSpec<'p>> {
-    let mut members = problem.members.clone();
+fn in_order<'p>(spec: &GroupSpec<'p>) -> Vec<MemberSpec<'p>> {
+    let mut members = spec.members.clone();
     members.sort_unstable_by_key(|member| (member.instance.is_none(), member.instance, member.member));
     members
 }
 
 /// Groups the existing subscribed topics by their set of subscribers.
-fn subscribed<'p>(problem: &Problem<'p>, members: &[MemberSpec<'p>]) -> Vec<Subscribed<'p>> {
+fn subscribed<'p>(spec: &GroupSpec<'p>, members: &[MemberSpec<'p>]) -> Vec<SubscribedTopics<'p>> {
     let views = |topics: Vec<TopicId>| -> Vec<&'p TopicView> {
-        let views = topics.into_iter().filter_map(|id| problem.topics.topic_by_id(id));
+        let views = topics.into_iter().filter_map(|id| spec.topics.topic_by_id(id));
         views.collect()
     };
-    if let Some(any) = members.first().filter(|_| problem.is_homogeneous()) {
-        return vec![Subscribed {
+    if let Some(any) = members.first().filter(|_| spec.is_homogeneous()) {
+        return vec![SubscribedTopics {
             by: (0..members.len()).collect(),
             topics: views(any.topics.iter().copied().collect()),
         }];
     }
-    let mut subscribers: BTreeMap<TopicId, Vec<Place>> = BTreeMap::new();
+    let mut subscribers: BTreeMap<TopicId, Vec<MemberIndex>> = BTreeMap::new();
     for (place, member) in members.iter().enumerate() {
         for &topic in member.topics {
             subscribers.entry(topic).or_default().push(place);
         }
     }
-    let mut topics: BTreeMap<Vec<Place>, Vec<TopicId>> = BTreeMap::new();
+    let mut topics: BTreeMap<Vec<MemberIndex>, Vec<TopicId>> = BTreeMap::new();
     for (topic, by) in subscribers {
         topics.entry(by).or_default().push(topic);
     }
-    let subscribed = topics.into_iter().map(|(by, topics)| Subscribed {
+    let subscribed = topics.into_iter().map(|(by, topics)| SubscribedTopics {
         by,
         topics: views(topics),
     });
@@ -91,7 +91,7 @@ fn subscribed<'p>(problem: &Problem<'p>, members: &[MemberSpec<'p>]) -> Vec<Subs
 }
 
 /// Splits the partitions into ranges and returns each partition's owner. The first ranges take the remainder.
-fn cut(partitions: usize, subscribers: &[Place]) -> Vec<Place> {
+fn cut(partitions: usize, subscribers: &[MemberIndex]) -> Vec<MemberIndex> {
     let (length, longer) = (partitions / subscribers.len(), partitions % subscribers.len());
     let ranges = subscribers.iter().enumerate().flat_map(|(number, &place)| {
         let length = length + usize::from(number < longer);
@@ -101,30 +101,30 @@ fn cut(partitions: usize, subscribers: &[Place]) -> Vec<Place> {
 }
 
 /// Swaps partitions to improve locality. Partitions with the same number in these topics move together.
-fn bring_near(owners: &mut [Place], topics: &[&TopicView], racks: &Racks<'_>) {
-    let lots = owners.iter().enumerate().map(|(partition, &owner)| {
-        let mut near: BTreeMap<Rack, u32> = BTreeMap::new();
+fn improve_locality(owners: &mut [MemberIndex], topics: &[&TopicView], racks: &Racks<'_>) {
+    let units = owners.iter().enumerate().map(|(partition, &owner)| {
+        let mut near: BTreeMap<RackIndex, u32> = BTreeMap::new();
         for topic in topics {
             for rack in racks.near(&topic.racks[partition]) {
                 *near.entry(rack).or_default() += 1;
             }
         }
-        Lot {
+        AssignmentUnit {
             owner,
             former: None,
             near: near.into_iter().collect(),
         }
     });
-    let mut lots: Vec<Lot> = lots.collect();
-    exchange(&mut lots, racks);
-    for (owner, lot) in owners.iter_mut().zip(lots) {
-        *owner = lot.owner;
+    let mut units: Vec<AssignmentUnit> = units.collect();
+    exchange(&mut units, racks);
+    for (owner, unit) in owners.iter_mut().zip(units) {
+        *owner = unit.owner;
     }
 }
 
 /// Groups the partitions by owner.
-fn shares(owners: &[Place]) -> BTreeMap<Place, BTreeSet<PartitionIndex>> {
-    let mut shares: BTreeMap<Place, BTreeSet<PartitionIndex>> = BTreeMap::new();
+fn shares(owners: &[MemberIndex]) -> BTreeMap<MemberIndex, BTreeSet<PartitionIndex>> {
+    let mut shares: BTreeMap<MemberIndex, BTreeSet<PartitionIndex>> = BTreeMap::new();
     for (partition, &owner) in owners.iter().enumerate() {
         // Partition indexes in the metadata fit in 31 bits.
         let partition = PartitionIndex(partition as i32);

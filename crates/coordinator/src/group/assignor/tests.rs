@@ -1,6 +1,6 @@
 //! Properties of every assignment, for arbitrary members, topics and previous assignments.
 
-mod market;
+mod rack_swaps;
 mod racks;
 
 use std::{
@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use protocol::{PartitionIndex, TopicId, TopicName};
 use uuid::Uuid;
 
-use super::{Assignment, AssignorKind, MemberSpec, Problem, uniform};
+use super::{Assignment, AssignorKind, GroupSpec, MemberSpec, uniform};
 use crate::group::{
     ids::{InstanceId, MemberId},
     topics::{TopicView, TopicsView},
@@ -65,7 +65,7 @@ impl Group {
         }
     }
 
-    fn problem(&self) -> Problem<'_> {
+    fn spec(&self) -> GroupSpec<'_> {
         let members = self.members.iter().map(|member| MemberSpec {
             member: &member.id,
             instance: member.instance.as_ref(),
@@ -73,26 +73,26 @@ impl Group {
             topics: &member.topics,
             assigned: &member.assigned,
         });
-        Problem {
+        GroupSpec {
             members: members.collect(),
             topics: &self.topics,
         }
     }
 
     fn assign(&self, kind: AssignorKind) -> Assignments {
-        kind.assign(&self.problem())
+        kind.assign(&self.spec())
     }
 
     /// Runs `uniform` for different subscriptions until the balance cannot improve.
     fn assign_to_the_end(&self) -> Assignments {
-        let problem = self.problem();
-        let mut members = problem.members.clone();
+        let spec = self.spec();
+        let mut members = spec.members.clone();
         members.sort_unstable_by_key(|member| member.member);
-        let mut table = uniform::Table::new(&problem, &members);
+        let mut table = uniform::UniformAssignmentBuilder::new(&spec, &members);
         table.keep(&members);
-        table.hand_out();
+        table.distribute();
         assert!(table.balance(usize::MAX));
-        table.bring_near(&members, problem.topics);
+        table.improve_locality(&members, spec.topics);
         table.into_assignments(&members)
     }
 
@@ -253,8 +253,8 @@ proptest! {
         for owner in &group.members {
             for topic in assignments[&owner.id].keys() {
                 let others = group.members.iter().filter(|member| member.topics.contains(topic));
-                let poorest = others.map(|member| size(&assignments[&member.id])).min();
-                prop_assert!(size(&assignments[&owner.id]) <= poorest.expect("the owner subscribes") + 1);
+                let least_loaded = others.map(|member| size(&assignments[&member.id])).min();
+                prop_assert!(size(&assignments[&owner.id]) <= least_loaded.expect("the owner subscribes") + 1);
             }
         }
         prop_assert_eq!(&group.with(&assignments).assign_to_the_end(), &assignments);

@@ -18,8 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::{PartitionIndex, TopicId};
 
 use super::{
-    Assignment, MemberSpec, Place, Problem, TopicPartition,
-    exchange::{Lot, exchange},
+    Assignment, GroupSpec, MemberIndex, MemberSpec, TopicPartition,
+    exchange::{AssignmentUnit, exchange},
     homogeneous,
     racks::Racks,
 };
@@ -29,25 +29,25 @@ use crate::group::{ids::MemberId, topics::TopicsView};
 /// that finds nothing to move. For other subscriptions, each pass roughly halves the imbalance.
 pub(super) const PASSES: usize = 16;
 
-pub(super) fn assign(problem: &Problem<'_>) -> BTreeMap<MemberId, Assignment> {
-    let mut members = problem.members.clone();
+pub(super) fn assign(spec: &GroupSpec<'_>) -> BTreeMap<MemberId, Assignment> {
+    let mut members = spec.members.clone();
     members.sort_unstable_by_key(|member| member.member);
     match members.first() {
         None => BTreeMap::new(),
-        Some(any) if problem.is_homogeneous() => homogeneous::assign(&members, any.topics, problem.topics),
+        Some(any) if spec.is_homogeneous() => homogeneous::assign(&members, any.topics, spec.topics),
         Some(_) => {
-            let mut table = Table::new(problem, &members);
+            let mut table = UniformAssignmentBuilder::new(spec, &members);
             table.keep(&members);
-            table.hand_out();
+            table.distribute();
             table.balance(PASSES);
-            table.bring_near(&members, problem.topics);
+            table.improve_locality(&members, spec.topics);
             table.into_assignments(&members)
         }
     }
 }
 
 /// Returns each partition's previous owner. If several members claim a partition, the first one wins.
-pub(super) fn former_owners(members: &[MemberSpec<'_>]) -> BTreeMap<TopicPartition, Place> {
+pub(super) fn former_owners(members: &[MemberSpec<'_>]) -> BTreeMap<TopicPartition, MemberIndex> {
     let mut owners = BTreeMap::new();
     for (place, member) in members.iter().enumerate() {
         for (&topic, partitions) in member.assigned {
@@ -60,42 +60,42 @@ pub(super) fn former_owners(members: &[MemberSpec<'_>]) -> BTreeMap<TopicPartiti
 }
 
 /// Swaps partitions to improve locality. Every owner must be eligible for every one of these partitions.
-pub(super) fn bring_near(
-    owned: &mut [(TopicPartition, Place)],
-    former: &BTreeMap<TopicPartition, Place>,
+pub(super) fn improve_locality(
+    owned: &mut [(TopicPartition, MemberIndex)],
+    former: &BTreeMap<TopicPartition, MemberIndex>,
     racks: &Racks<'_>,
     topics: &TopicsView,
 ) {
-    let lots = owned.iter().map(|&(partition, owner)| {
+    let units = owned.iter().map(|&(partition, owner)| {
         let (topic, index) = partition;
         let replicas = topics
             .topic_by_id(topic)
             .and_then(|topic| topic.racks.get(usize::try_from(index.get()).ok()?));
         let near = replicas.into_iter().flat_map(|replicas| racks.near(replicas));
-        Lot {
+        AssignmentUnit {
             owner,
             former: former.get(&partition).copied(),
             near: near.map(|rack| (rack, 1)).collect(),
         }
     });
-    let mut lots: Vec<Lot> = lots.collect();
-    exchange(&mut lots, racks);
-    for ((_, owner), lot) in owned.iter_mut().zip(lots) {
-        *owner = lot.owner;
+    let mut units: Vec<AssignmentUnit> = units.collect();
+    exchange(&mut units, racks);
+    for ((_, owner), unit) in owned.iter_mut().zip(units) {
+        *owner = unit.owner;
     }
 }
 
 /// A topic with at least one subscriber.
 struct Topic {
     id: TopicId,
-    subscribers: Vec<Place>,
+    subscribers: Vec<MemberIndex>,
     /// Each partition's owner.
-    owners: Vec<Option<Place>>,
+    owners: Vec<Option<MemberIndex>>,
 }
 
 impl Topic {
     /// Returns the partitions with their owners. All partitions must be assigned.
-    fn owned(&self) -> impl Iterator<Item = (TopicPartition, Place)> {
+    fn owned(&self) -> impl Iterator<Item = (TopicPartition, MemberIndex)> {
         self.owners.iter().enumerate().map(move |(index, owner)| {
             let owner = owner.expect("every partition was handed out");
             // Partition indexes in the metadata fit in 31 bits.
@@ -114,16 +114,16 @@ impl Topic {
 }
 
 /// An assignment under construction.
-pub(super) struct Table {
+pub(super) struct UniformAssignmentBuilder {
     topics: Vec<Topic>,
     /// How many partitions each member has.
     loads: Vec<usize>,
 }
 
-impl Table {
-    /// Creates an empty assignment. `members` are the members of `problem`, sorted by member id.
-    pub(super) fn new(problem: &Problem<'_>, members: &[MemberSpec<'_>]) -> Self {
-        let mut subscribers: BTreeMap<TopicId, Vec<Place>> = BTreeMap::new();
+impl UniformAssignmentBuilder {
+    /// Creates an empty assignment. `members` are the members of `spec`, sorted by member id.
+    pub(super) fn new(spec: &GroupSpec<'_>, members: &[MemberSpec<'_>]) -> Self {
+        let mut subscribers: BTreeMap<TopicId, Vec<MemberIndex>> = BTreeMap::new();
         for (place, member) in members.iter().enumerate() {
             for &topic in member.topics {
                 subscribers.entry(topic).or_default().push(place);
@@ -132,7 +132,7 @@ impl Table {
         let mut topics: Vec<Topic> = subscribers
             .into_iter()
             .filter_map(|(id, subscribers)| {
-                let partitions = problem.topics.topic_by_id(id)?.partition_count();
+                let partitions = spec.topics.topic_by_id(id)?.partition_count();
                 Some(Topic {
                     id,
                     subscribers,
@@ -167,23 +167,23 @@ impl Table {
     }
 
     /// Step 2: gives each unassigned partition to the least loaded subscriber.
-    pub(super) fn hand_out(&mut self) {
+    pub(super) fn distribute(&mut self) {
         let loads = &mut self.loads;
         for topic in self
             .topics
             .iter_mut()
             .filter(|topic| topic.owners.contains(&None))
         {
-            let mut poorest: BTreeSet<(usize, Place)> = topic
+            let mut least_loaded: BTreeSet<(usize, MemberIndex)> = topic
                 .subscribers
                 .iter()
                 .map(|&place| (loads[place], place))
                 .collect();
             for owner in topic.owners.iter_mut().filter(|owner| owner.is_none()) {
-                let (load, place) = poorest.pop_first().expect("a topic here has subscribers");
+                let (load, place) = least_loaded.pop_first().expect("a topic here has subscribers");
                 *owner = Some(place);
                 loads[place] = load + 1;
-                poorest.insert((load + 1, place));
+                least_loaded.insert((load + 1, place));
             }
         }
     }
@@ -203,23 +203,23 @@ impl Table {
     }
 
     /// Swaps partitions among topics with the same subscribers to improve locality.
-    pub(super) fn bring_near(&mut self, members: &[MemberSpec<'_>], view: &TopicsView) {
+    pub(super) fn improve_locality(&mut self, members: &[MemberSpec<'_>], view: &TopicsView) {
         let topics = self.topics.iter().filter_map(|topic| view.topic_by_id(topic.id));
         let Some(racks) = Racks::of(members, topics) else {
             return;
         };
         let former = former_owners(members);
-        let mut alike: BTreeMap<&[Place], Vec<usize>> = BTreeMap::new();
+        let mut alike: BTreeMap<&[MemberIndex], Vec<usize>> = BTreeMap::new();
         for (number, topic) in self.topics.iter().enumerate() {
             alike.entry(&topic.subscribers).or_default().push(number);
         }
         let alike: Vec<Vec<usize>> = alike.into_values().collect();
         for numbers in alike {
-            let mut owned: Vec<(TopicPartition, Place)> = numbers
+            let mut owned: Vec<(TopicPartition, MemberIndex)> = numbers
                 .iter()
                 .flat_map(|&number| self.topics[number].owned())
                 .collect();
-            bring_near(&mut owned, &former, &racks, view);
+            improve_locality(&mut owned, &former, &racks, view);
             let mut owners = owned.into_iter().map(|(_, owner)| Some(owner));
             for number in numbers {
                 for owner in &mut self.topics[number].owners {
@@ -243,7 +243,7 @@ impl Table {
 ///
 /// The loop terminates because each move reduces the sum of the squared loads.
 fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> bool {
-    let by_load: Vec<(usize, Place)> = topic
+    let by_load: Vec<(usize, MemberIndex)> = topic
         .subscribers
         .iter()
         .map(|&place| (loads[place], place))
@@ -252,16 +252,17 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> bool {
     if least.zip(most).is_none_or(|(least, most)| most.0 - least.0 <= 1) {
         return false;
     }
-    let mut owned: BTreeMap<Place, Vec<usize>> = BTreeMap::new();
+    let mut owned: BTreeMap<MemberIndex, Vec<usize>> = BTreeMap::new();
     for (index, owner) in topic.owners.iter().enumerate() {
         if let Some(owner) = owner {
             owned.entry(*owner).or_default().push(index);
         }
     }
-    let mut poorest: BTreeSet<(usize, Place)> = by_load.into_iter().collect();
-    let mut givers: BTreeSet<(usize, Place)> = owned.keys().map(|&place| (loads[place], place)).collect();
+    let mut least_loaded: BTreeSet<(usize, MemberIndex)> = by_load.into_iter().collect();
+    let mut givers: BTreeSet<(usize, MemberIndex)> =
+        owned.keys().map(|&place| (loads[place], place)).collect();
     let mut moved = false;
-    while let (Some(&(least, to)), Some(&(most, from))) = (poorest.first(), givers.last())
+    while let (Some(&(least, to)), Some(&(most, from))) = (least_loaded.first(), givers.last())
         && most > least + 1
     {
         let given = owned.get_mut(&from).expect("a giver has partitions of the topic");
@@ -272,8 +273,8 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> bool {
 
         for (place, before, now) in [(from, most, most - 1), (to, least, least + 1)] {
             loads[place] = now;
-            poorest.remove(&(before, place));
-            poorest.insert((now, place));
+            least_loaded.remove(&(before, place));
+            least_loaded.insert((now, place));
             givers.remove(&(before, place));
         }
         if has_more {

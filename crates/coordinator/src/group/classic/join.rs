@@ -9,11 +9,11 @@ use uuid::Uuid;
 
 use super::{
     ClassicGroup, State,
-    member::{Member, Parked, supported},
+    member::{Member, ParkedRequest, supported},
 };
 use crate::group::{
     effects::Effects,
-    ids::{InstanceId, LONGEST_STRING, MemberId, clip},
+    ids::{InstanceId, MAX_STRING_BYTES, MemberId, clip},
     replies,
     request::{Caller, GroupReply, ReplyToken},
     timers::TimerKey,
@@ -26,18 +26,18 @@ const SKIP_ASSIGNMENT: i16 = 9;
 
 /// A JoinGroup request that is being handled.
 #[derive(Debug)]
-pub(in super::super) struct Join<'a> {
+pub(in super::super) struct JoinContext<'a> {
     pub(in super::super) caller: &'a Caller,
     pub(in super::super) token: ReplyToken,
     pub(in super::super) body: &'a JoinGroupRequest,
     pub(in super::super) fresh_member_id: Uuid,
 }
 
-impl Join<'_> {
+impl JoinContext<'_> {
     fn refuse(&self, member_id: &str, error: ErrorCode, fx: &mut Effects<'_>) {
         let version = self.caller.api_version;
-        let reply = replies::join_refused(version, super::wire(member_id), error);
-        fx.answer_now(self.token, reply);
+        let reply = replies::join_error(version, super::wire(member_id), error);
+        fx.respond_now(self.token, reply);
     }
 
     /// Generates an id for a member that has none.
@@ -47,13 +47,13 @@ impl Join<'_> {
     }
 
     /// Whether the member must obtain a member id and then rejoin with it (KIP-394).
-    pub(in super::super) fn is_to_come_again(&self) -> bool {
+    pub(in super::super) fn requires_member_id(&self) -> bool {
         let is_dynamic = self.body.group_instance_id.is_none();
         self.body.member_id.is_empty() && is_dynamic && self.caller.api_version >= MEMBER_ID_REQUIRED
     }
 
-    fn parked(&self) -> Parked {
-        Parked {
+    fn parked(&self) -> ParkedRequest {
+        ParkedRequest {
             token: self.token,
             api_version: self.caller.api_version,
         }
@@ -61,28 +61,28 @@ impl Join<'_> {
 }
 
 /// Whether the request has exactly the member's current protocols and metadata, in the same order.
-fn says_the_same(member: &Member, protocols: &[JoinGroupRequestProtocol]) -> bool {
+fn has_same_protocols(member: &Member, protocols: &[JoinGroupRequestProtocol]) -> bool {
     member.protocols == supported(protocols)
 }
 
 impl ClassicGroup {
     /// Responds to a JoinGroup request, or parks it until the next generation is formed.
-    pub(in super::super) fn join(&mut self, join: &Join<'_>, fx: &mut Effects<'_>) {
+    pub(in super::super) fn join(&mut self, join: &JoinContext<'_>, fx: &mut Effects<'_>) {
         let member_id = join.body.member_id.as_str();
         if !self.has_room_for(member_id, fx.config.group_max_size) {
-            self.turn_away(member_id, fx);
+            self.remove_rejected(member_id, fx);
             join.refuse("", ErrorCode::GroupMaxSizeReached, fx);
         } else if !self.supports(join.body) {
             join.refuse(member_id, ErrorCode::InconsistentGroupProtocol, fx);
         } else if member_id.is_empty() {
-            self.join_anew(join, fx);
+            self.join_new_member(join, fx);
         } else {
-            self.join_again(join, fx);
+            self.join_existing_member(join, fx);
         }
     }
 
     /// Removes a member that was rejected because the group is full, so that the rebalance does not wait for it.
-    fn turn_away(&mut self, member_id: &str, fx: &mut Effects<'_>) {
+    fn remove_rejected(&mut self, member_id: &str, fx: &mut Effects<'_>) {
         let known = self.members.contains_key(member_id) || self.pending.contains(member_id);
         if known {
             self.remove(&MemberId::from(member_id), fx);
@@ -91,14 +91,14 @@ impl ClassicGroup {
     }
 
     /// Handles a JoinGroup request without a member id.
-    fn join_anew(&mut self, join: &Join<'_>, fx: &mut Effects<'_>) {
+    fn join_new_member(&mut self, join: &JoinContext<'_>, fx: &mut Effects<'_>) {
         let instance_id = join.body.group_instance_id.as_deref();
         let fresh = join.fresh_member_id();
         let place = instance_id.and_then(|id| self.static_members.get_key_value(id));
         if let Some((instance_id, old_id)) = place {
             let (instance_id, old_id) = (instance_id.clone(), old_id.clone());
             self.rejoin_static(join, &instance_id, &old_id, &fresh, fx);
-        } else if join.is_to_come_again() {
+        } else if join.requires_member_id() {
             let timeout = super::member::timeout(join.body.session_timeout_ms);
             fx.start_session(&self.id, &fresh, timeout);
             join.refuse(fresh.as_str(), ErrorCode::MemberIdRequired, fx);
@@ -109,7 +109,7 @@ impl ClassicGroup {
     }
 
     /// Handles a JoinGroup request with a member id.
-    fn join_again(&mut self, join: &Join<'_>, fx: &mut Effects<'_>) {
+    fn join_existing_member(&mut self, join: &JoinContext<'_>, fx: &mut Effects<'_>) {
         let member_id = MemberId::from(join.body.member_id.as_str());
         let instance_id = join.body.group_instance_id.as_deref();
         // Only dynamic members receive an id in advance, so a static member cannot be the pending one.
@@ -124,14 +124,14 @@ impl ClassicGroup {
         let same = self
             .members
             .get(&member_id)
-            .is_some_and(|member| says_the_same(member, &join.body.protocols));
+            .is_some_and(|member| has_same_protocols(member, &join.body.protocols));
         match self.state {
             // The response to the first attempt may have been lost, so send it again.
-            State::CompletingRebalance if same => self.answer_joined(join.token, &member_id, fx),
+            State::CompletingRebalance if same => self.respond_joined(join.token, &member_id, fx),
             // A leader that rejoins triggers a rebalance even with unchanged metadata, because topics may have gained
             // partitions. Followers just receive the current generation.
             State::Stable if same && !self.is_leader(member_id.as_str()) => {
-                self.answer_joined(join.token, &member_id, fx);
+                self.respond_joined(join.token, &member_id, fx);
             }
             State::PreparingRebalance { .. } | State::CompletingRebalance | State::Stable => {
                 self.update(&member_id, join.body, join.parked(), fx);
@@ -141,7 +141,7 @@ impl ClassicGroup {
         }
     }
 
-    fn add_joining(&mut self, join: &Join<'_>, member_id: MemberId, fx: &mut Effects<'_>) {
+    fn add_joining(&mut self, join: &JoinContext<'_>, member_id: MemberId, fx: &mut Effects<'_>) {
         if self.state == State::Empty {
             self.protocol_type = Some(Arc::from(join.body.protocol_type.as_str()));
         }
@@ -158,7 +158,7 @@ impl ClassicGroup {
             id: member_id,
             instance_id: join.body.group_instance_id.as_deref().map(InstanceId::from),
             client_id: Arc::from(join.caller.client_id.as_str()),
-            client_host: Arc::from(clip(&join.caller.client_host, LONGEST_STRING)),
+            client_host: Arc::from(clip(&join.caller.client_host, MAX_STRING_BYTES)),
             rebalance_timeout_ms: join.body.rebalance_timeout_ms,
             session_timeout_ms: join.body.session_timeout_ms,
             protocols: supported(&join.body.protocols),
@@ -173,7 +173,7 @@ impl ClassicGroup {
     /// Handles a static member that rejoins without a member id because its process restarted (KIP-345).
     fn rejoin_static(
         &mut self,
-        join: &Join<'_>,
+        join: &JoinContext<'_>,
         instance_id: &InstanceId,
         old_id: &MemberId,
         new_id: &MemberId,
@@ -187,9 +187,9 @@ impl ClassicGroup {
             // The member keeps its assignment, unless its new protocols change the group's selected protocol.
             State::Stable if self.vote() == self.protocol => {
                 if self.write_generation(self.state_since_ms, fx) {
-                    self.answer_static(join, new_id, leader_before, fx);
+                    self.respond_to_static_member(join, new_id, leader_before, fx);
                 } else {
-                    self.refuse_join_of(new_id, ErrorCode::UnknownServerError, fx);
+                    self.reject_parked_join(new_id, ErrorCode::UnknownServerError, fx);
                     self.rebalance(fx);
                 }
             }
@@ -201,9 +201,9 @@ impl ClassicGroup {
     }
 
     /// Responds to a static member that resumes with its existing assignment.
-    fn answer_static(
+    fn respond_to_static_member(
         &mut self,
-        join: &Join<'_>,
+        join: &JoinContext<'_>,
         member_id: &MemberId,
         leader_before: Option<MemberId>,
         fx: &mut Effects<'_>,
@@ -222,12 +222,12 @@ impl ClassicGroup {
             self.joined(member_id, false)
                 .with_leader(leader.unwrap_or_default())
         };
-        fx.answer_committed(join.token, GroupReply::Join(reply));
+        fx.respond_after_commit(join.token, GroupReply::Join(reply));
     }
 
-    fn refuse_join_of(&mut self, member_id: &MemberId, error: ErrorCode, fx: &mut Effects<'_>) {
+    fn reject_parked_join(&mut self, member_id: &MemberId, error: ErrorCode, fx: &mut Effects<'_>) {
         if let Some(member) = self.members.get_mut(member_id) {
-            super::roster::refuse_waiting(member, member_id.as_str(), error, fx);
+            super::membership::reject_parked(member, member_id.as_str(), error, fx);
         }
     }
 
@@ -236,7 +236,7 @@ impl ClassicGroup {
         let silent = self
             .members
             .get(member_id)
-            .is_some_and(|member| !member.may_be_silent());
+            .is_some_and(|member| !member.is_exempt_from_session_timeout());
         if silent {
             self.remove(member_id, fx);
             self.after_removal(fx);
@@ -247,7 +247,7 @@ impl ClassicGroup {
     }
 
     /// Handles the expiry of the join timer.
-    pub(in super::super) fn join_time_is_up(&mut self, fx: &mut Effects<'_>) {
+    pub(in super::super) fn on_join_timeout(&mut self, fx: &mut Effects<'_>) {
         let State::PreparingRebalance { initial } = &mut self.state else {
             return;
         };

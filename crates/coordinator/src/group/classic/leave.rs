@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use super::{ClassicGroup, State, roster::refuse_waiting};
+use super::{ClassicGroup, State, membership::reject_parked};
 use crate::group::{
     effects::Effects,
     ids::MemberId,
@@ -65,7 +65,7 @@ impl ClassicGroup {
                 State::Empty => {}
             }
         }
-        fx.answer_committed(token, reply);
+        fx.respond_after_commit(token, reply);
     }
 
     fn leave_one(&mut self, leaving: &MemberIdentity, fx: &mut Effects<'_>) -> Result<(), ErrorCode> {
@@ -87,10 +87,10 @@ impl ClassicGroup {
     }
 
     /// Rejects all parked JoinGroup and SyncGroup requests.
-    pub(in super::super) fn refuse_all_waiting(&mut self, error: ErrorCode, fx: &mut Effects<'_>) {
+    pub(in super::super) fn reject_all_parked(&mut self, error: ErrorCode, fx: &mut Effects<'_>) {
         for member in self.members.values_mut() {
             let named = member.id.clone();
-            refuse_waiting(member, named.as_str(), error, fx);
+            reject_parked(member, named.as_str(), error, fx);
         }
     }
 }

@@ -30,7 +30,7 @@ pub(in super::super) fn supported(protocols: &[JoinGroupRequestProtocol]) -> Vec
 
 /// A JoinGroup or SyncGroup request whose response is delayed until the rebalance progresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Parked {
+pub(super) struct ParkedRequest {
     pub(super) token: ReplyToken,
     pub(super) api_version: i16,
 }
@@ -50,8 +50,8 @@ pub(super) struct Member {
     /// Whether the member has not been part of a generation yet. Such a member does not know its id and cannot
     /// heartbeat, so its session can expire even while its request is parked.
     pub(super) is_new: bool,
-    pub(super) awaiting_join: Option<Parked>,
-    pub(super) awaiting_sync: Option<Parked>,
+    pub(super) awaiting_join: Option<ParkedRequest>,
+    pub(super) awaiting_sync: Option<ParkedRequest>,
 }
 
 /// Converts a timeout from a request or a record. A negative timeout becomes zero.
@@ -82,7 +82,7 @@ impl Member {
 
     /// Applies a newer record. In-memory state is kept: the parked requests, and the member's other protocols if its
     /// metadata for the selected protocol is unchanged.
-    pub(super) fn take_over(&mut self, record: &MemberMetadata, protocol: &Arc<str>) {
+    pub(super) fn apply_record(&mut self, record: &MemberMetadata, protocol: &Arc<str>) {
         let before = std::mem::replace(self, Self::replayed(record, protocol));
         if before.metadata(protocol) == record.subscription && !before.protocols.is_empty() {
             self.protocols = before.protocols;
@@ -119,7 +119,7 @@ impl Member {
     }
 
     /// Whether the member is exempt from its session timeout because it is waiting for the coordinator's response.
-    pub(super) fn may_be_silent(&self) -> bool {
+    pub(super) fn is_exempt_from_session_timeout(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }
 

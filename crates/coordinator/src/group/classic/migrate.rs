@@ -19,7 +19,7 @@ use crate::group::{
 
 /// Why a classic group cannot become a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in super::super) enum NotConvertible {
+pub(in super::super) enum UpgradeError {
     /// A member's subscription or assignment is not valid in the embedded consumer protocol.
     Malformed,
     /// The assignor sends user data with its assignments.
@@ -81,7 +81,7 @@ impl ClassicGroup {
     pub(in super::super) fn former_members(
         &self,
         view: &TopicsView,
-    ) -> Result<Vec<FormerClassicMember>, NotConvertible> {
+    ) -> Result<Vec<FormerClassicMember>, UpgradeError> {
         let members = self.members.values().filter(|member| !member.is_new);
         let found = members.map(|member| self.former_member(member, view));
         let (mut former_members, owned): (Vec<FormerClassicMember>, Vec<Assignment>) =
@@ -103,7 +103,7 @@ impl ClassicGroup {
         &self,
         member: &Member,
         view: &TopicsView,
-    ) -> Result<(FormerClassicMember, Assignment), NotConvertible> {
+    ) -> Result<(FormerClassicMember, Assignment), UpgradeError> {
         let agreed = self.protocol.as_deref();
         let agreed = member
             .protocols
@@ -111,12 +111,12 @@ impl ClassicGroup {
             .find(|known| agreed.is_some_and(|agreed| *known.name == *agreed));
         let said = agreed.or_else(|| member.protocols.first());
         let subscription = said.and_then(|said| Subscription::read(&said.metadata));
-        let subscription = subscription.ok_or(NotConvertible::Malformed)?;
-        let assigned = embedded::read_assignment(&member.assignment).ok_or(NotConvertible::Malformed)?;
+        let subscription = subscription.ok_or(UpgradeError::Malformed)?;
+        let assigned = embedded::read_assignment(&member.assignment).ok_or(UpgradeError::Malformed)?;
         // Server-side assignments have no user data, so an assignor that expects it (such as the one in Kafka Streams)
         // could not read them.
         if assigned.has_user_data {
-            return Err(NotConvertible::CustomAssignor);
+            return Err(UpgradeError::CustomAssignor);
         }
         let former = FormerClassicMember {
             member: member.id.clone(),
@@ -141,13 +141,13 @@ impl ClassicGroup {
 
     /// Stops any rebalance in progress: tells parked members to rejoin, and cancels all timers.
     pub(in super::super) fn dissolve(&mut self, fx: &mut Effects<'_>) {
-        self.refuse_all_waiting(ErrorCode::RebalanceInProgress, fx);
+        self.reject_all_parked(ErrorCode::RebalanceInProgress, fx);
         for member_id in self.members.keys().chain(&self.pending) {
             fx.end_session(&self.id, member_id);
         }
         self.pending.clear();
         fx.cancel(&TimerKey::Join(self.id.clone()));
-        self.expect_no_syncs(fx);
+        self.cancel_pending_syncs(fx);
     }
 
     /// Creates the classic group that remains when the last KIP-848 member leaves. The `going` members are included in

@@ -17,9 +17,9 @@
 mod join;
 mod leave;
 mod member;
+mod membership;
 mod migrate;
 mod rebalance;
-mod roster;
 mod sync;
 
 use std::{
@@ -38,10 +38,10 @@ use protocol::ErrorCode;
 
 use self::member::Member;
 pub(super) use self::{
-    join::Join,
+    join::JoinContext,
     leave::{leaving, left},
     member::supported,
-    migrate::{FormerConsumerMember, NotConvertible},
+    migrate::{FormerConsumerMember, UpgradeError},
 };
 use super::{
     effects::Effects,
@@ -49,7 +49,7 @@ use super::{
     ids::{GenerationId, GroupId, InstanceId, MemberId, wire},
     records::{GroupMetadata, OffsetValue},
     request::GroupReply,
-    transactional_commit::names_nobody,
+    transactional_commit::has_no_member_info,
     views::GroupKind,
 };
 
@@ -206,7 +206,7 @@ impl ClassicGroup {
             for recorded in &record.members {
                 let member = match before.remove(&recorded.member_id) {
                     Some(mut member) => {
-                        member.take_over(recorded, protocol);
+                        member.apply_record(recorded, protocol);
                         member
                     }
                     None => Member::replayed(recorded, protocol),
@@ -332,7 +332,7 @@ impl ClassicGroup {
     /// Validates the member id and generation of a TxnOffsetCommit request (KIP-447). The commit is allowed during a
     /// rebalance, because the member still owns the partitions that it read.
     pub(super) fn check_transactional_commit(&self, body: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
-        if names_nobody(body) || body.generation_id < 0 && self.state == State::Empty {
+        if has_no_member_info(body) || body.generation_id < 0 && self.state == State::Empty {
             return Ok(());
         }
         self.check_member(&body.member_id, body.group_instance_id.as_deref())?;
@@ -375,7 +375,7 @@ impl ClassicGroup {
     }
 
     /// Returns the error for an OffsetDelete request, if the group does not allow one.
-    pub(super) fn refuse_offset_delete(&self) -> Option<ErrorCode> {
+    pub(super) fn offset_delete_error(&self) -> Option<ErrorCode> {
         (!self.is_empty() && !self.is_of_consumers()).then_some(ErrorCode::NonEmptyGroup)
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::SyncGroupResponse;
 use protocol::ErrorCode;
 
-use super::{ClassicGroup, InitialDelay, State, member::timeout, roster::refuse_sync};
+use super::{ClassicGroup, InitialDelay, State, member::timeout, membership::reject_parked_sync};
 use crate::group::{
     effects::Effects,
     ids::MemberId,
@@ -48,7 +48,7 @@ impl ClassicGroup {
         if self.state == State::CompletingRebalance {
             self.reset_assignments(ErrorCode::RebalanceInProgress, fx);
         }
-        self.expect_no_syncs(fx);
+        self.cancel_pending_syncs(fx);
         let rebalance_timeout = self.rebalance_timeout();
         let initial = (self.state == State::Empty).then(|| {
             let delay_ms = timeout(fx.config.group_initial_rebalance_delay_ms);
@@ -98,7 +98,7 @@ impl ClassicGroup {
         self.generation = self.generation.next();
         self.protocol = self.vote();
         self.state_since_ms = Some(fx.now.wall_ms);
-        self.expect_no_syncs(fx);
+        self.cancel_pending_syncs(fx);
         if self.members.is_empty() {
             self.state = State::Empty;
             self.leader = None;
@@ -115,7 +115,7 @@ impl ClassicGroup {
             };
             member.is_new = false;
             if let Some(join) = member.awaiting_join.take() {
-                self.answer_joined(join.token, &member_id, fx);
+                self.respond_joined(join.token, &member_id, fx);
             }
             self.renew_session(member_id.as_str(), fx);
             self.pending_sync.insert(member_id);
@@ -124,7 +124,7 @@ impl ClassicGroup {
     }
 
     /// Handles the expiry of the sync timer: removes the members that did not sync, and starts a rebalance.
-    pub(in super::super) fn sync_time_is_up(&mut self, fx: &mut Effects<'_>) {
+    pub(in super::super) fn on_sync_timeout(&mut self, fx: &mut Effects<'_>) {
         let late = std::mem::take(&mut self.pending_sync);
         if late.is_empty() || !matches!(self.state, State::CompletingRebalance | State::Stable) {
             return;
@@ -136,7 +136,7 @@ impl ClassicGroup {
     }
 
     /// Stops waiting for SyncGroup requests.
-    pub(super) fn expect_no_syncs(&mut self, fx: &mut Effects<'_>) {
+    pub(super) fn cancel_pending_syncs(&mut self, fx: &mut Effects<'_>) {
         self.pending_sync.clear();
         fx.cancel(&TimerKey::Sync(self.id.clone()));
     }
@@ -145,14 +145,14 @@ impl ClassicGroup {
     pub(super) fn reset_assignments(&mut self, error: ErrorCode, fx: &mut Effects<'_>) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
-            if refuse_sync(member, error, fx) {
+            if reject_parked_sync(member, error, fx) {
                 fx.start_session(&self.id, &member.id, member.session_timeout());
             }
         }
     }
 
     /// Responds to each parked SyncGroup request with the member's assignment.
-    pub(super) fn hand_out_assignments(&mut self, fx: &mut Effects<'_>) {
+    pub(super) fn send_assignments(&mut self, fx: &mut Effects<'_>) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for member_id in ids {
             let Some(member) = self.members.get_mut(&member_id) else {
@@ -160,7 +160,7 @@ impl ClassicGroup {
             };
             if let Some(sync) = member.awaiting_sync.take() {
                 let reply = self.synced(&member_id);
-                fx.answer_committed(sync.token, GroupReply::Sync(reply));
+                fx.respond_after_commit(sync.token, GroupReply::Sync(reply));
                 self.renew_session(member_id.as_str(), fx);
             }
         }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::{HeartbeatRequest, SyncGroupRequest};
 use protocol::ErrorCode;
 
-use super::{ClassicGroup, State, member::Parked};
+use super::{ClassicGroup, State, member::ParkedRequest};
 use crate::group::{
     effects::Effects,
     ids::MemberId,
@@ -24,29 +24,29 @@ impl ClassicGroup {
         fx: &mut Effects<'_>,
     ) {
         if let Err(error) = self.check_sync(body) {
-            fx.answer_now(token, replies::sync_refused(error));
+            fx.respond_now(token, replies::sync_error(error));
             return;
         }
         let member_id = body.member_id.as_str();
         self.pending_sync.remove(member_id);
         if self.pending_sync.is_empty() {
-            self.expect_no_syncs(fx);
+            self.cancel_pending_syncs(fx);
         }
         match self.state {
             State::CompletingRebalance => {
                 let api_version = caller.api_version;
-                self.park_sync(member_id, Parked { token, api_version }, fx);
+                self.park_sync(member_id, ParkedRequest { token, api_version }, fx);
                 if self.is_leader(member_id) {
                     self.complete_sync(body, fx);
                 }
             }
             State::Stable => {
                 let reply = self.synced(&MemberId::from(member_id));
-                fx.answer_committed(token, GroupReply::Sync(reply));
+                fx.respond_after_commit(token, GroupReply::Sync(reply));
             }
             // `check_sync` has already rejected these states.
             State::Empty | State::PreparingRebalance { .. } => {
-                fx.answer_now(token, replies::sync_refused(ErrorCode::RebalanceInProgress));
+                fx.respond_now(token, replies::sync_error(ErrorCode::RebalanceInProgress));
             }
         }
     }
@@ -85,7 +85,7 @@ impl ClassicGroup {
                 .map_or_else(Bytes::new, |bytes| Bytes::copy_from_slice(bytes));
         }
         if self.write_generation(Some(fx.now.wall_ms), fx) {
-            self.hand_out_assignments(fx);
+            self.send_assignments(fx);
         } else {
             self.reset_assignments(ErrorCode::UnknownServerError, fx);
             self.prepare_rebalance(fx);

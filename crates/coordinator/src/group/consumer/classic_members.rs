@@ -18,15 +18,16 @@ use kafka_protocol::{
 use protocol::ErrorCode;
 
 use super::{
-    ConsumerGroup, milliseconds,
-    refusal::Refusal,
-    seat::{Named, Seat},
+    ConsumerGroup,
+    error::ConsumerGroupError,
+    milliseconds,
+    slot::{ClassicMemberIdentity, MemberSlot},
 };
 use crate::group::{
-    classic::{self, Join},
+    classic::{self, JoinContext},
     effects::Effects,
     embedded::{self, CONSUMER, Subscription},
-    ids::{InstanceId, LONGEST_STRING, MemberId, clip},
+    ids::{InstanceId, MAX_STRING_BYTES, MemberId, clip},
     records::{ClassicProtocols, MemberState, MemberSubscription, SupportedProtocol},
     replies,
     request::{GroupReply, ReplyToken},
@@ -55,19 +56,19 @@ pub(super) fn version_of(said: &MemberSubscription) -> i16 {
 
 impl ConsumerGroup {
     /// Handles a JoinGroup request.
-    pub(in super::super) fn join_classic(&mut self, join: &Join<'_>, fx: &mut Effects<'_>) {
+    pub(in super::super) fn join_classic(&mut self, join: &JoinContext<'_>, fx: &mut Effects<'_>) {
         match self.try_join_classic(join, fx) {
-            Ok(reply) => fx.answer_committed(join.token, GroupReply::Join(reply)),
+            Ok(reply) => fx.respond_after_commit(join.token, GroupReply::Join(reply)),
             Err((member_id, error)) => {
-                let refused = replies::join_refused(join.caller.api_version, member_id, error);
-                fx.answer_now(join.token, refused);
+                let refused = replies::join_error(join.caller.api_version, member_id, error);
+                fx.respond_now(join.token, refused);
             }
         }
     }
 
     fn try_join_classic(
         &mut self,
-        join: &Join<'_>,
+        join: &JoinContext<'_>,
         fx: &mut Effects<'_>,
     ) -> Result<JoinGroupResponse, (StrBytes, ErrorCode)> {
         let body = join.body;
@@ -80,33 +81,33 @@ impl ConsumerGroup {
             refused(ErrorCode::InconsistentGroupProtocol)
         })?;
         let fresh = join.fresh_member_id();
-        if join.is_to_come_again() {
-            let handed_out = TimerKey::HandedOut(self.id.clone(), fresh.clone());
+        if join.requires_member_id() {
+            let handed_out = TimerKey::IssuedMemberId(self.id.clone(), fresh.clone());
             fx.schedule(handed_out, milliseconds(body.session_timeout_ms));
             return Err((fresh.to_wire(), ErrorCode::MemberIdRequired));
         }
-        let comes_anew = body.member_id.is_empty();
-        let id = if comes_anew {
+        let is_new_member = body.member_id.is_empty();
+        let id = if is_new_member {
             fresh
         } else {
             MemberId::from(body.member_id.as_str())
         };
-        let seat = self
-            .classic_seat(&id, comes_anew, body.group_instance_id.as_deref())
+        let slot = self
+            .classic_slot(&id, is_new_member, body.group_instance_id.as_deref())
             .map_err(refused)?;
         let owned = embedded::identified(&subscription.owned, &fx.topics.view);
-        let handed_out = TimerKey::HandedOut(self.id.clone(), id.clone());
+        let handed_out = TimerKey::IssuedMemberId(self.id.clone(), id.clone());
         // This is a cooperative member that does not know that it was removed, and others may own its partitions by
         // now. A member that was just given its id does know, whatever it reports. Rejecting it again would keep it out
         // forever.
-        if seat == Seat::New && !comes_anew && !owned.is_empty() && !fx.is_set(&handed_out) {
+        if slot == MemberSlot::New && !is_new_member && !owned.is_empty() && !fx.is_set(&handed_out) {
             return Err(refused(ErrorCode::UnknownMemberId));
         }
         let said = MemberSubscription {
             instance_id: body.group_instance_id.as_deref().map(InstanceId::from),
             rack_id: subscription.rack,
             client_id: join.caller.client_id.as_str().into(),
-            client_host: clip(&join.caller.client_host, LONGEST_STRING).into(),
+            client_host: clip(&join.caller.client_host, MAX_STRING_BYTES).into(),
             topics: subscription.topics,
             pattern: None,
             rebalance_timeout_ms: body.rebalance_timeout_ms,
@@ -117,20 +118,20 @@ impl ConsumerGroup {
             }),
         };
         let admitted = self
-            .check_share(&id, &seat, &said, None, fx)
-            .and_then(|()| self.admit(&id, seat, said, fx));
-        let changed = admitted.map_err(|Refusal { error, .. }| refused(error))?;
+            .check_assignment_size(&id, &slot, &said, None, fx)
+            .and_then(|()| self.admit(&id, slot, said, fx));
+        let changed = admitted.map_err(|ConsumerGroupError { error, .. }| refused(error))?;
         fx.cancel(&handed_out);
         // Start the session first, so that the member can expire even if the rest of the request fails.
         self.start_session(&id, fx);
         let advanced = self.advance(&id, changed, Some(&owned), fx);
-        advanced.map_err(|Refusal { error, .. }| refused(error))?;
+        advanced.map_err(|ConsumerGroupError { error, .. }| refused(error))?;
         fx.cancel(&TimerKey::MemberJoin(self.id.clone(), id.clone()));
         let sync = TimerKey::MemberSync(self.id.clone(), id.clone());
         fx.schedule(sync, milliseconds(body.rebalance_timeout_ms));
         let protocol = body.protocols.first().map(|protocol| protocol.name.clone());
         Ok(JoinGroupResponse::default()
-            .with_generation_id(self.ledger.current(id.as_str()).epoch.0)
+            .with_generation_id(self.store.current(id.as_str()).epoch.0)
             .with_protocol_type(Some(StrBytes::from_static_str(CONSUMER)))
             .with_protocol_name(protocol)
             // There is no leader, because the coordinator computes the assignment.
@@ -139,13 +140,13 @@ impl ConsumerGroup {
     }
 
     /// Returns a joining member's subscription, if its protocols are compatible with those of the existing members.
-    fn understood(&self, join: &Join<'_>) -> Option<Subscription> {
+    fn understood(&self, join: &JoinContext<'_>) -> Option<Subscription> {
         let body = join.body;
         if &*body.protocol_type != CONSUMER {
             return None;
         }
         let supported_by_all = |name: &str| {
-            self.ledger
+            self.store
                 .members()
                 .filter_map(|(_, member)| member.classic.as_ref())
                 .all(|member| member.protocols.iter().any(|known| *known.name == *name))
@@ -160,29 +161,29 @@ impl ConsumerGroup {
     }
 
     /// Whether a joining member's protocols are compatible with those of the existing members.
-    pub(super) fn understands(&self, join: &Join<'_>) -> bool {
+    pub(super) fn is_compatible(&self, join: &JoinContext<'_>) -> bool {
         self.understood(join).is_some()
     }
 
-    fn classic_seat(
+    fn classic_slot(
         &self,
         id: &MemberId,
-        comes_anew: bool,
+        is_new_member: bool,
         instance: Option<&str>,
-    ) -> Result<Seat, ErrorCode> {
+    ) -> Result<MemberSlot, ErrorCode> {
         let Some(instance) = instance else {
             // Accept an unknown id: it was either just issued, or belongs to a removed member that may rejoin.
             return Ok(if self.has_member(id.as_str()) {
-                Seat::Own
+                MemberSlot::Existing
             } else {
-                Seat::New
+                MemberSlot::New
             });
         };
-        match self.ledger.static_member(instance) {
-            None if comes_anew => Ok(Seat::New),
+        match self.store.static_member(instance) {
+            None if is_new_member => Ok(MemberSlot::New),
             None => Err(ErrorCode::UnknownMemberId),
-            Some(holder) if comes_anew => Ok(Seat::Of(holder.clone())),
-            Some(holder) if holder == id => Ok(Seat::Own),
+            Some(holder) if is_new_member => Ok(MemberSlot::Replaces(holder.clone())),
+            Some(holder) if holder == id => Ok(MemberSlot::Existing),
             Some(_) => Err(ErrorCode::FencedInstanceId),
         }
     }
@@ -200,19 +201,19 @@ impl ConsumerGroup {
                     .with_protocol_type(body.protocol_type.clone())
                     .with_protocol_name(body.protocol_name.clone())
                     .with_assignment(assignment);
-                fx.answer_committed(token, GroupReply::Sync(reply));
+                fx.respond_after_commit(token, GroupReply::Sync(reply));
             }
-            Err(error) => fx.answer_now(token, replies::sync_refused(error)),
+            Err(error) => fx.respond_now(token, replies::sync_error(error)),
         }
     }
 
     fn try_sync_classic(&self, body: &SyncGroupRequest, fx: &mut Effects<'_>) -> Result<Bytes, ErrorCode> {
-        let named = Named {
+        let named = ClassicMemberIdentity {
             member: &body.member_id,
             instance: body.group_instance_id.as_deref(),
         };
         let (id, said) = self.classic_member(&named)?;
-        let current = self.ledger.current(id.as_str());
+        let current = self.store.current(id.as_str());
         if current.epoch.0 != body.generation_id {
             return Err(ErrorCode::IllegalGeneration);
         }
@@ -226,7 +227,7 @@ impl ConsumerGroup {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         // A member that must revoke partitions has already joined, and rejoins after revoking them.
-        let is_behind = self.ledger.epoch() != current.epoch;
+        let is_behind = self.store.epoch() != current.epoch;
         if is_behind && current.state != MemberState::UnrevokedPartitions {
             self.expect_join(&id, &said, fx);
             return Err(ErrorCode::RebalanceInProgress);
@@ -247,7 +248,7 @@ impl ConsumerGroup {
         body: &HeartbeatRequest,
         fx: &mut Effects<'_>,
     ) -> ErrorCode {
-        let named = Named {
+        let named = ClassicMemberIdentity {
             member: &body.member_id,
             instance: body.group_instance_id.as_deref(),
         };
@@ -255,13 +256,13 @@ impl ConsumerGroup {
             Ok(member) => member,
             Err(error) => return error,
         };
-        let current = self.ledger.current(id.as_str());
+        let current = self.store.current(id.as_str());
         if current.epoch.0 != body.generation_id {
             return ErrorCode::IllegalGeneration;
         }
         self.start_session(&id, fx);
         let has_to_join = match current.state {
-            _ if current.epoch != self.ledger.epoch() => true,
+            _ if current.epoch != self.store.epoch() => true,
             MemberState::Stable => false,
             MemberState::UnreleasedPartitions => !self.waits_for_others(&id),
             MemberState::UnrevokedPartitions | MemberState::Unknown => true,
@@ -276,8 +277,8 @@ impl ConsumerGroup {
 
     /// Whether other members still hold partitions of this member's target assignment.
     fn waits_for_others(&self, id: &MemberId) -> bool {
-        let current = self.ledger.current(id.as_str());
-        let target = self.ledger.target(id.as_str());
+        let current = self.store.current(id.as_str());
+        let target = self.store.target(id.as_str());
         target
             .into_iter()
             .flat_map(|target| target.iter())
@@ -286,7 +287,7 @@ impl ConsumerGroup {
                 partitions
                     .iter()
                     .filter(|partition| assigned.is_none_or(|assigned| !assigned.contains(partition)))
-                    .any(|partition| self.ledger.holders(*topic, *partition) > 0)
+                    .any(|partition| self.store.holders(*topic, *partition) > 0)
             })
     }
 
@@ -297,9 +298,12 @@ impl ConsumerGroup {
     }
 
     /// Looks up the classic member that sent a request.
-    fn classic_member(&self, named: &Named<'_>) -> Result<(MemberId, Arc<MemberSubscription>), ErrorCode> {
+    fn classic_member(
+        &self,
+        named: &ClassicMemberIdentity<'_>,
+    ) -> Result<(MemberId, Arc<MemberSubscription>), ErrorCode> {
         let id = self.named(named).map_err(|refusal| refusal.error)?;
-        let said = self.ledger.subscription(id.as_str());
+        let said = self.store.subscription(id.as_str());
         let said = said.filter(|said| said.classic.is_some()).cloned();
         said.map(|said| (id, said)).ok_or(ErrorCode::UnknownMemberId)
     }
@@ -311,12 +315,12 @@ impl ConsumerGroup {
         for mut identity in classic::leaving(api_version, body) {
             let instance = identity.group_instance_id.as_deref();
             // An operator removes a static member by its instance id.
-            let holder = instance.and_then(|id| self.ledger.static_member(id));
+            let holder = instance.and_then(|id| self.store.static_member(id));
             let member = match holder {
                 Some(holder) if identity.member_id.is_empty() => holder.to_wire(),
                 _ => identity.member_id.clone(),
             };
-            let named = Named {
+            let named = ClassicMemberIdentity {
                 member: &member,
                 instance,
             };
@@ -335,8 +339,8 @@ impl ConsumerGroup {
     }
 
     /// Whether a member exists and uses the classic protocol.
-    pub(in super::super) fn speaks_classic(&self, id: &MemberId) -> bool {
-        let said = self.ledger.subscription(id.as_str());
+    pub(in super::super) fn uses_classic_protocol(&self, id: &MemberId) -> bool {
+        let said = self.store.subscription(id.as_str());
         said.is_some_and(|said| said.classic.is_some())
     }
 }

@@ -35,26 +35,26 @@ impl ConsumerGroup {
         view: &TopicsView,
     ) -> DescribedGroup {
         let members = self
-            .ledger
+            .store
             .members()
             .map(|(id, said)| self.describe_member(id, said, view));
         DescribedGroup::default()
             .with_group_id(group.clone())
             .with_group_state(StrBytes::from_static_str(self.state().name()))
-            .with_group_epoch(self.ledger.epoch().0)
-            .with_assignment_epoch(self.ledger.target_epoch().0)
+            .with_group_epoch(self.store.epoch().0)
+            .with_assignment_epoch(self.store.target_epoch().0)
             .with_assignor_name(StrBytes::from_static_str(self.assignor(config).name()))
             .with_members(members.collect())
     }
 
     fn describe_member(&self, id: &MemberId, said: &MemberSubscription, view: &TopicsView) -> Member {
-        let current = self.ledger.current(id.as_str());
+        let current = self.store.current(id.as_str());
         // A member owns the partitions that it must revoke until it acknowledges the revocation.
         let mut has = Assignment::new();
         for (topic, partition) in current.held() {
             has.entry(topic).or_default().insert(partition);
         }
-        let target = self.ledger.target(id.as_str()).cloned().unwrap_or_default();
+        let target = self.store.target(id.as_str()).cloned().unwrap_or_default();
         let topics = said.topics.iter().map(|topic| wire(topic).into());
         Member::default()
             .with_member_id(id.to_wire())
@@ -78,8 +78,8 @@ impl ConsumerGroup {
     /// The partitions that members hold, including those that they are revoking.
     pub(in super::super) fn held_partitions(&self) -> Assignment {
         let mut held = Assignment::new();
-        for (id, _) in self.ledger.members() {
-            for (topic, partition) in self.ledger.current(id.as_str()).held() {
+        for (id, _) in self.store.members() {
+            for (topic, partition) in self.store.current(id.as_str()).held() {
                 held.entry(topic).or_default().insert(partition);
             }
         }

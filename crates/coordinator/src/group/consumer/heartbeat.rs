@@ -9,12 +9,12 @@ use kafka_protocol::messages::{
 use protocol::{PartitionIndex, TopicId};
 use uuid::Uuid;
 
-use super::{ConsumerGroup, patterns::Fresh, refusal::Refusal, seat::Seat};
+use super::{ConsumerGroup, error::ConsumerGroupError, patterns::NewPattern, slot::MemberSlot};
 use crate::group::{
     assignor::Assignment,
     config::GroupConfig,
     effects::Effects,
-    ids::{GroupEpoch, InstanceId, LONGEST_STRING, MemberId, clip},
+    ids::{GroupEpoch, InstanceId, MAX_STRING_BYTES, MemberId, clip},
     records::{ConsumerChange, CurrentAssignment, MemberSubscription},
     request::Caller,
     timers::TimerKey,
@@ -22,13 +22,13 @@ use crate::group::{
 
 /// A ConsumerGroupHeartbeat request that is being handled.
 #[derive(Debug)]
-pub(in super::super) struct Beat<'a> {
+pub(in super::super) struct HeartbeatContext<'a> {
     pub(in super::super) caller: &'a Caller,
     pub(in super::super) body: &'a ConsumerGroupHeartbeatRequest,
     pub(in super::super) fresh_member_id: Uuid,
 }
 
-impl Beat<'_> {
+impl HeartbeatContext<'_> {
     /// Returns the request's member id, or a generated one for a version 0 member that has none yet.
     pub(super) fn member_id(&self) -> MemberId {
         if self.body.member_id.is_empty() {
@@ -55,7 +55,7 @@ impl Beat<'_> {
     fn repeats(&self, before: &MemberSubscription) -> bool {
         let body = self.body;
         let instance = before.instance_id.as_ref().map(InstanceId::as_str);
-        let client_host = clip(&self.caller.client_host, LONGEST_STRING);
+        let client_host = clip(&self.caller.client_host, MAX_STRING_BYTES);
         body.instance_id
             .as_deref()
             .is_none_or(|said| Some(said) == instance)
@@ -94,7 +94,7 @@ impl Beat<'_> {
                 .map(Arc::from);
         }
         said.client_id = self.caller.client_id.as_str().into();
-        said.client_host = clip(&self.caller.client_host, LONGEST_STRING).into();
+        said.client_host = clip(&self.caller.client_host, MAX_STRING_BYTES).into();
         said.classic = None;
         said
     }
@@ -109,12 +109,12 @@ impl Beat<'_> {
 }
 
 /// Rejects a new member if the group has reached its maximum size.
-pub(in super::super) fn check_room(members: usize, config: &GroupConfig) -> Result<(), Refusal> {
+pub(in super::super) fn check_room(members: usize, config: &GroupConfig) -> Result<(), ConsumerGroupError> {
     let max_size = config.consumer_group_max_size;
     if members < max_size {
         Ok(())
     } else {
-        Err(Refusal::full(max_size))
+        Err(ConsumerGroupError::full(max_size))
     }
 }
 
@@ -122,26 +122,26 @@ impl ConsumerGroup {
     /// Handles a member's heartbeat. `fresh` is the request's regular expression, if it is new to the group.
     pub(in super::super) fn heartbeat(
         &mut self,
-        beat: &Beat<'_>,
-        fresh: Option<Fresh>,
+        beat: &HeartbeatContext<'_>,
+        fresh: Option<NewPattern>,
         fx: &mut Effects<'_>,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
         let (id, owned) = (beat.member_id(), beat.owned());
-        let seat = self.find_seat(beat, &id, owned.as_ref(), fx.config)?;
-        let before = match &seat {
-            Seat::New => None,
-            Seat::Own => Some(&id),
-            Seat::Of(holder) => Some(holder),
+        let slot = self.find_slot(beat, &id, owned.as_ref(), fx.config)?;
+        let before = match &slot {
+            MemberSlot::New => None,
+            MemberSlot::Existing => Some(&id),
+            MemberSlot::Replaces(holder) => Some(holder),
         };
-        let had = before.map(|id| self.ledger.current(id.as_str()));
-        let before = before.and_then(|id| self.ledger.subscription(id.as_str()));
+        let had = before.map(|id| self.store.current(id.as_str()));
+        let before = before.and_then(|id| self.store.subscription(id.as_str()));
         let spoke_classic = before.is_some_and(|before| before.classic.is_some());
-        let repeats = seat == Seat::Own && before.is_some_and(|before| beat.repeats(before));
+        let repeats = slot == MemberSlot::Existing && before.is_some_and(|before| beat.repeats(before));
         let said = (!repeats).then(|| beat.said(before.map(AsRef::as_ref)));
         let mut changed = match said {
             Some(said) => {
-                self.check_share(&id, &seat, &said, fresh.as_ref(), fx)?;
-                self.admit(&id, seat, said, fx)?
+                self.check_assignment_size(&id, &slot, &said, fresh.as_ref(), fx)?;
+                self.admit(&id, slot, said, fx)?
             }
             None => false,
         };
@@ -151,7 +151,7 @@ impl ConsumerGroup {
             fx.cancel(&TimerKey::MemberJoin(self.id.clone(), id.clone()));
             fx.cancel(&TimerKey::MemberSync(self.id.clone(), id.clone()));
         }
-        if let Some(Fresh {
+        if let Some(NewPattern {
             pattern,
             resolved,
             compiled,
@@ -162,7 +162,7 @@ impl ConsumerGroup {
             changed = true;
         }
         self.advance(&id, changed, owned.as_ref(), fx)?;
-        let current = self.ledger.current(id.as_str());
+        let current = self.store.current(id.as_str());
         let has_changed = had.is_none_or(|had| had.assigned != current.assigned);
         let assignment = (beat.is_full() || has_changed).then(|| wire(&current.assigned));
         Ok(ConsumerGroupHeartbeatResponse::default()
@@ -173,33 +173,33 @@ impl ConsumerGroup {
     }
 
     /// Determines the slot of the member that sent a heartbeat, or rejects the member.
-    pub(super) fn find_seat(
+    pub(super) fn find_slot(
         &self,
-        beat: &Beat<'_>,
+        beat: &HeartbeatContext<'_>,
         id: &MemberId,
         owned: Option<&Assignment>,
         config: &GroupConfig,
-    ) -> Result<Seat, Refusal> {
+    ) -> Result<MemberSlot, ConsumerGroupError> {
         if !self.has_member(id.as_str()) {
             check_room(self.members(), config)?;
         }
-        self.seat_of(id, beat.body, owned)
+        self.slot_of(id, beat.body, owned)
     }
 
     /// Records a member and its metadata. Returns true if the change requires a new group epoch.
     pub(super) fn admit(
         &mut self,
         id: &MemberId,
-        seat: Seat,
+        slot: MemberSlot,
         said: MemberSubscription,
         fx: &mut Effects<'_>,
-    ) -> Result<bool, Refusal> {
-        let before = match &seat {
-            Seat::New => None,
-            Seat::Own => self.ledger.subscription(id.as_str()),
-            Seat::Of(holder) => self.ledger.subscription(holder.as_str()),
+    ) -> Result<bool, ConsumerGroupError> {
+        let before = match &slot {
+            MemberSlot::New => None,
+            MemberSlot::Existing => self.store.subscription(id.as_str()),
+            MemberSlot::Replaces(holder) => self.store.subscription(holder.as_str()),
         };
-        if seat == Seat::Own && before.is_some_and(|before| **before == said) {
+        if slot == MemberSlot::Existing && before.is_some_and(|before| **before == said) {
             return Ok(false);
         }
         // A rack change may change the member's target assignment.
@@ -208,16 +208,16 @@ impl ConsumerGroup {
         });
         let member = ConsumerChange::Member(id.clone(), Some(Arc::new(said)));
         if !self.fits(&member, fx) {
-            return Err(Refusal::too_large("What the member says of itself"));
+            return Err(ConsumerGroupError::too_large("What the member says of itself"));
         }
-        match seat {
-            Seat::New | Seat::Own => self.write(member, fx),
-            Seat::Of(holder) => {
-                let target = self.ledger.target(holder.as_str()).cloned();
+        match slot {
+            MemberSlot::New | MemberSlot::Existing => self.write(member, fx),
+            MemberSlot::Replaces(holder) => {
+                let target = self.store.target(holder.as_str()).cloned();
                 let current = CurrentAssignment {
                     epoch: GroupEpoch::JOINING,
                     previous_epoch: GroupEpoch::JOINING,
-                    ..(*self.ledger.current(holder.as_str())).clone()
+                    ..(*self.store.current(holder.as_str())).clone()
                 };
                 self.forget(&holder, fx);
                 self.write(member, fx);
@@ -237,10 +237,10 @@ impl ConsumerGroup {
         changed: bool,
         owned: Option<&Assignment>,
         fx: &mut Effects<'_>,
-    ) -> Result<(), Refusal> {
-        let resolved_anew = self.refresh_patterns(fx);
+    ) -> Result<(), ConsumerGroupError> {
+        let patterns_changed = self.refresh_patterns(fx);
         // The first member bumps the group from epoch 0, even if it subscribes to nothing.
-        let changed = changed || resolved_anew || self.ledger.epoch() == GroupEpoch::JOINING;
+        let changed = changed || patterns_changed || self.store.epoch() == GroupEpoch::JOINING;
         if changed || self.topics_seen != Some(fx.topics.version) {
             self.follow_topics(changed, fx);
         }
@@ -264,8 +264,8 @@ mod tests {
 
     use super::*;
 
-    fn beat<'a>(caller: &'a Caller, body: &'a ConsumerGroupHeartbeatRequest) -> Beat<'a> {
-        Beat {
+    fn beat<'a>(caller: &'a Caller, body: &'a ConsumerGroupHeartbeatRequest) -> HeartbeatContext<'a> {
+        HeartbeatContext {
             caller,
             body,
             fresh_member_id: Uuid::nil(),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::ErrorCode;
 
-use super::{Beat, ConsumerGroup, refusal::Refusal};
+use super::{ConsumerGroup, HeartbeatContext, error::ConsumerGroupError};
 use crate::group::{
     assignor::Assignment,
     effects::Effects,
@@ -15,41 +15,46 @@ use crate::group::{
 
 /// How a member leaves with a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in super::super) enum Leaving {
+pub(in super::super) enum LeaveKind {
     /// A static member leaves temporarily. Its assignment is kept until its session expires.
-    Away(MemberId),
+    Temporary(MemberId),
     /// The member leaves permanently and must be removed.
-    ForGood(MemberId),
+    Permanent(MemberId),
 }
 
 impl ConsumerGroup {
     /// Validates a leave heartbeat, and returns which member leaves and how.
-    pub(in super::super) fn leaving(&self, beat: &Beat<'_>) -> Result<Leaving, Refusal> {
+    pub(in super::super) fn leaving(
+        &self,
+        beat: &HeartbeatContext<'_>,
+    ) -> Result<LeaveKind, ConsumerGroupError> {
         let body = beat.body;
         let id = MemberId::from(body.member_id.as_str());
         if let Some(instance) = body.instance_id.as_deref() {
-            match self.ledger.static_member(instance) {
+            match self.store.static_member(instance) {
                 None => {
                     let why = format!("Instance {instance} is not a member of the group.");
-                    return Err(Refusal::new(ErrorCode::UnknownMemberId, why));
+                    return Err(ConsumerGroupError::new(ErrorCode::UnknownMemberId, why));
                 }
-                Some(holder) if *holder != id => return Err(Refusal::fenced_instance(instance)),
-                Some(_) if body.member_epoch == GroupEpoch::AWAY.0 => return Ok(Leaving::Away(id)),
+                Some(holder) if *holder != id => return Err(ConsumerGroupError::fenced_instance(instance)),
+                Some(_) if body.member_epoch == GroupEpoch::STATIC_LEAVING.0 => {
+                    return Ok(LeaveKind::Temporary(id));
+                }
                 Some(_) => {}
             }
         } else if !self.has_member(id.as_str()) {
-            return Err(Refusal::unknown_member(id.as_str()));
+            return Err(ConsumerGroupError::unknown_member(id.as_str()));
         }
-        Ok(Leaving::ForGood(id))
+        Ok(LeaveKind::Permanent(id))
     }
 
     /// Marks a static member as temporarily gone and keeps its assignment. Leaving completes any pending revocation, so
     /// only its session timer keeps running.
-    pub(in super::super) fn go_away(&mut self, id: &MemberId, fx: &mut Effects<'_>) {
+    pub(in super::super) fn leave_temporarily(&mut self, id: &MemberId, fx: &mut Effects<'_>) {
         let away = CurrentAssignment {
-            epoch: GroupEpoch::AWAY,
+            epoch: GroupEpoch::STATIC_LEAVING,
             revoking: Assignment::new(),
-            ..(*self.ledger.current(id.as_str())).clone()
+            ..(*self.store.current(id.as_str())).clone()
         };
         self.write(ConsumerChange::Current(id.clone(), Some(Arc::new(away))), fx);
         fx.cancel(&TimerKey::Revocation(self.id.clone(), id.clone()));
@@ -61,7 +66,7 @@ impl ConsumerGroup {
             self.cancel_timers(id, fx);
             self.forget(id, fx);
         }
-        self.forget_unused_patterns(fx);
+        self.remove_unused_patterns(fx);
         self.follow_topics(true, fx);
     }
 
@@ -74,9 +79,9 @@ impl ConsumerGroup {
 
     /// Whether a member still has partitions to revoke.
     pub(in super::super) fn is_revoking(&self, id: &MemberId) -> bool {
-        let current = self.ledger.current(id.as_str());
+        let current = self.store.current(id.as_str());
         self.has_member(id.as_str())
             && current.state == MemberState::UnrevokedPartitions
-            && current.epoch != GroupEpoch::AWAY
+            && current.epoch != GroupEpoch::STATIC_LEAVING
     }
 }

@@ -13,10 +13,10 @@ use std::sync::Arc;
 
 use protocol::ErrorCode;
 
-use super::{ConsumerGroup, classic_members, refusal::Refusal};
+use super::{ConsumerGroup, classic_members, error::ConsumerGroupError};
 use crate::group::{
     assignor::Assignment,
-    classic::{ClassicGroup, FormerConsumerMember, Join, NotConvertible},
+    classic::{ClassicGroup, FormerConsumerMember, JoinContext, UpgradeError},
     config::GroupConfig,
     effects::Effects,
     embedded,
@@ -91,7 +91,7 @@ impl GroupEntry {
         &mut self,
         id: &GroupId,
         fx: &mut Effects<'_>,
-    ) -> Result<&mut ConsumerGroup, Refusal> {
+    ) -> Result<&mut ConsumerGroup, ConsumerGroupError> {
         if let Group::Classic(group) = &mut self.group {
             let mut changes = Vec::new();
             if group.recorded().is_some() {
@@ -103,7 +103,7 @@ impl GroupEntry {
                     changes.extend(inherited(id, group.generation(), former_members));
                 }
                 if batch_bytes(&changes) > fx.config.max_records_bytes {
-                    return Err(Refusal::too_large("What the classic group leaves"));
+                    return Err(ConsumerGroupError::too_large("What the classic group leaves"));
                 }
             }
             group.dissolve(fx);
@@ -128,12 +128,12 @@ impl GroupEntry {
         };
         if group.may_be_classic_without(ids, fx.config) {
             let (staying, going) = group.former_members(ids, fx);
-            let generation = GenerationId(group.ledger.epoch().0);
+            let generation = GenerationId(group.store.epoch().0);
             let mut classic =
                 ClassicGroup::from_consumer_group(group.id.clone(), generation, &staying, &going);
             let changes = group.deletion();
             if classic.can_be_written(batch_bytes(&changes), fx) {
-                for (id, _) in group.ledger.members() {
+                for (id, _) in group.store.members() {
                     group.cancel_timers(id, fx);
                 }
                 self.write(changes, fx);
@@ -147,11 +147,11 @@ impl GroupEntry {
 
     /// Converts a consumer group to a classic group if a classic member's JoinGroup request requires it. That is the
     /// case if the group is empty, or if the member replaces the last KIP-848 member.
-    pub(in super::super) fn make_way(&mut self, join: &Join<'_>, fx: &mut Effects<'_>) {
+    pub(in super::super) fn downgrade_for_join(&mut self, join: &JoinContext<'_>, fx: &mut Effects<'_>) {
         let Group::Consumer(group) = &self.group else {
             return;
         };
-        if let Some(holder) = group.makes_way(join, fx.config) {
+        if let Some(holder) = group.replaced_last_member(join, fx.config) {
             self.remove_members(&[holder], fx);
         }
         if let Group::Consumer(group) = &self.group
@@ -168,49 +168,49 @@ fn former_members(
     group: &ClassicGroup,
     id: &GroupId,
     fx: &Effects<'_>,
-) -> Result<Vec<FormerClassicMember>, Refusal> {
+) -> Result<Vec<FormerClassicMember>, ConsumerGroupError> {
     let fits = group.members() <= fx.config.consumer_group_max_size;
     if !(fx.config.consumer_migration_policy.allows_upgrade() && group.is_of_consumers() && fits) {
         let why = format!("Group {id} is not a consumer group.");
-        return Err(Refusal::new(ErrorCode::GroupIdNotFound, why));
+        return Err(ConsumerGroupError::new(ErrorCode::GroupIdNotFound, why));
     }
     group.former_members(&fx.topics.view).map_err(|reason| {
         let reason = match reason {
-            NotConvertible::Malformed => "the embedded consumer protocol of a member is malformed",
-            NotConvertible::CustomAssignor => {
+            UpgradeError::Malformed => "the embedded consumer protocol of a member is malformed",
+            UpgradeError::CustomAssignor => {
                 "its assignor tells members more than their partitions, which would be lost; switch to \
                  another one first"
             }
         };
         let why = format!("Cannot upgrade the classic group {id}: {reason}.");
-        Refusal::new(ErrorCode::GroupIdNotFound, why)
+        ConsumerGroupError::new(ErrorCode::GroupIdNotFound, why)
     })
 }
 
 impl ConsumerGroup {
     /// Whether only classic members remain without these members, and the group may then be downgraded.
     fn may_be_classic_without(&self, ids: &[MemberId], config: &GroupConfig) -> bool {
-        let classic = ids.iter().filter(|id| self.speaks_classic(id)).count();
-        let left = self.ledger.len() - ids.len();
+        let classic = ids.iter().filter(|id| self.uses_classic_protocol(id)).count();
+        let left = self.store.len() - ids.len();
         classic < ids.len()
             && left > 0
-            && self.ledger.classic_len() - classic == left
+            && self.store.classic_len() - classic == left
             && left <= config.group_max_size
             && config.consumer_migration_policy.allows_downgrade()
     }
 
     /// Returns the static member that a joining classic member replaces, if replacing it ends the consumer group.
-    fn makes_way(&self, join: &Join<'_>, config: &GroupConfig) -> Option<MemberId> {
+    fn replaced_last_member(&self, join: &JoinContext<'_>, config: &GroupConfig) -> Option<MemberId> {
         let instance = join.body.group_instance_id.as_deref()?;
-        let holder = self.ledger.static_member(instance)?;
+        let holder = self.store.static_member(instance)?;
         // The classic group would have the same size, because the new member replaces the old one.
-        if self.ledger.len() > config.group_max_size {
+        if self.store.len() > config.group_max_size {
             return None;
         }
-        let alone = self.ledger.len() == 1 && config.consumer_migration_policy.allows_downgrade();
+        let alone = self.store.len() == 1 && config.consumer_migration_policy.allows_downgrade();
         let ends = self.may_be_classic_without(std::slice::from_ref(holder), config)
-            || alone && !self.speaks_classic(holder);
-        (join.body.member_id.is_empty() && ends && self.understands(join)).then(|| holder.clone())
+            || alone && !self.uses_classic_protocol(holder);
+        (join.body.member_id.is_empty() && ends && self.is_compatible(join)).then(|| holder.clone())
     }
 
     /// Converts the members for a downgrade. Returns the members that stay and the members that leave.
@@ -219,12 +219,12 @@ impl ConsumerGroup {
         going: &[MemberId],
         fx: &Effects<'_>,
     ) -> (Vec<FormerConsumerMember>, Vec<FormerConsumerMember>) {
-        self.ledger
+        self.store
             .members()
             .map(|(id, said)| {
                 let classic = said.classic.as_ref();
                 // Use the current assignment, because other members may still hold partitions of the target.
-                let current = self.ledger.current(id.as_str());
+                let current = self.store.current(id.as_str());
                 let version = classic_members::version_of(said);
                 FormerConsumerMember {
                     id: id.clone(),

@@ -26,33 +26,33 @@
 
 mod classic_members;
 mod describe;
+mod error;
 mod heartbeat;
 mod leave;
-mod ledger;
 mod migrate;
 mod offsets;
 mod patterns;
 mod reconcile;
-mod refusal;
-mod seat;
+mod slot;
+mod store;
 mod target;
 mod validate;
 
 #[cfg(test)]
 use std::fmt::Debug;
 
-pub use self::ledger::{ConsumerRecords, MemberRecords};
+pub use self::store::{ConsumerRecords, MemberRecords};
 pub(super) use self::{
     classic_members::ClassicLeave,
-    heartbeat::{Beat, check_room},
-    leave::Leaving,
+    error::ConsumerGroupError,
+    heartbeat::{HeartbeatContext, check_room},
+    leave::LeaveKind,
     migrate::FormerClassicMember,
     patterns::fresh,
-    refusal::Refusal,
     validate::refuse,
 };
 
-use self::{ledger::Ledger, patterns::CompiledPatterns};
+use self::{patterns::CompiledPatterns, store::RecordStore};
 use super::{
     effects::Effects,
     ids::{GroupId, MemberId},
@@ -88,7 +88,7 @@ impl State {
 #[derive(Clone, Debug)]
 pub(super) struct ConsumerGroup {
     id: GroupId,
-    ledger: Ledger,
+    store: RecordStore,
     /// The version of the topics view that the group epoch reflects. `None` after a load.
     topics_seen: Option<u64>,
     /// A cache of compiled regular expressions, so that each is compiled only once.
@@ -104,7 +104,7 @@ impl ConsumerGroup {
     pub(super) fn new(id: GroupId) -> Self {
         Self {
             id,
-            ledger: Ledger::default(),
+            store: RecordStore::default(),
             topics_seen: None,
             compiled: CompiledPatterns::default(),
             patterns_seen: None,
@@ -114,40 +114,40 @@ impl ConsumerGroup {
 
     /// Returns the group's persistent state.
     pub(super) fn records(&self) -> &ConsumerRecords {
-        self.ledger.records()
+        self.store.records()
     }
 
     /// Returns the records and their indexes, all of which can be rebuilt from the log.
     #[cfg(test)]
-    pub(super) fn ledger(&self) -> &(impl Debug + PartialEq + use<>) {
-        &self.ledger
+    pub(super) fn store(&self) -> &(impl Debug + PartialEq + use<>) {
+        &self.store
     }
 
     /// Whether the group has no records, apart from any offsets.
     pub(super) fn is_vacant(&self) -> bool {
-        self.ledger.is_blank()
+        self.store.is_blank()
     }
 
     /// Whether the group has no members and may be deleted.
     pub(super) fn is_empty(&self) -> bool {
-        self.ledger.len() == 0
+        self.store.len() == 0
     }
 
     pub(super) fn members(&self) -> usize {
-        self.ledger.len()
+        self.store.len()
     }
 
     /// Whether the group has a member with this id.
     pub(super) fn has_member(&self, id: &str) -> bool {
-        self.ledger.subscription(id).is_some()
+        self.store.subscription(id).is_some()
     }
 
     pub(super) fn state(&self) -> State {
         if self.is_empty() {
             State::Empty
-        } else if self.ledger.epoch() != self.ledger.target_epoch() {
+        } else if self.store.epoch() != self.store.target_epoch() {
             State::Assigning
-        } else if self.ledger.members().any(|(id, _)| !self.is_at_target(id)) {
+        } else if self.store.members().any(|(id, _)| !self.is_at_target(id)) {
             State::Reconciling
         } else {
             State::Stable
@@ -156,13 +156,13 @@ impl ConsumerGroup {
 
     /// Whether a member has reached its target assignment.
     fn is_at_target(&self, id: &MemberId) -> bool {
-        let current = self.ledger.current(id.as_str());
-        current.state == MemberState::Stable && current.epoch == self.ledger.target_epoch()
+        let current = self.store.current(id.as_str());
+        current.state == MemberState::Stable && current.epoch == self.store.target_epoch()
     }
 
     /// Applies a record.
     pub(super) fn apply(&mut self, change: ConsumerChange) {
-        self.ledger.apply(change);
+        self.store.apply(change);
     }
 
     /// Applies a change and queues its record for appending.
@@ -218,7 +218,7 @@ impl ConsumerGroup {
 
     /// Finishes loading by starting the members' session and revocation timers.
     pub(super) fn loaded(&self, fx: &mut Effects<'_>) {
-        for (id, subscription) in self.ledger.members() {
+        for (id, subscription) in self.store.members() {
             self.start_session(id, fx);
             if self.is_revoking(id) && subscription.classic.is_none() {
                 self.expect_revocation(id, subscription.rebalance_timeout_ms, fx);
@@ -229,7 +229,7 @@ impl ConsumerGroup {
     /// Starts or restarts a member's session timer.
     fn start_session(&self, id: &MemberId, fx: &mut Effects<'_>) {
         let classic = self
-            .ledger
+            .store
             .subscription(id.as_str())
             .and_then(|subscription| subscription.classic.as_ref());
         let timeout_ms = match classic {

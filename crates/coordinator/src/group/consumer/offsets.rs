@@ -6,10 +6,10 @@ use kafka_protocol::messages::{
 use protocol::ErrorCode;
 
 use super::ConsumerGroup;
-use crate::group::{ids::GroupEpoch, records::OffsetValue, transactional_commit::names_nobody};
+use crate::group::{ids::GroupEpoch, records::OffsetValue, transactional_commit::has_no_member_info};
 
 /// The first OffsetCommit version that can return STALE_MEMBER_EPOCH. KIP-848 members must use at least this version.
-const COMMIT_KNOWS_STALE_EPOCH: i16 = 9;
+const COMMIT_STALE_EPOCH_VERSION: i16 = 9;
 
 impl ConsumerGroup {
     /// Validates the member id and epoch of an OffsetCommit request.
@@ -24,10 +24,10 @@ impl ConsumerGroup {
             return Ok(());
         }
         let member = self
-            .ledger
+            .store
             .subscription(&body.member_id)
             .ok_or(ErrorCode::UnknownMemberId)?;
-        if member.classic.is_none() && api_version < COMMIT_KNOWS_STALE_EPOCH {
+        if member.classic.is_none() && api_version < COMMIT_STALE_EPOCH_VERSION {
             return Err(ErrorCode::UnsupportedVersion);
         }
         self.check_epoch(&body.member_id, epoch)
@@ -38,7 +38,7 @@ impl ConsumerGroup {
         &self,
         body: &TxnOffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
-        if names_nobody(body) || body.generation_id < 0 && self.is_empty() {
+        if has_no_member_info(body) || body.generation_id < 0 && self.is_empty() {
             return Ok(());
         }
         if !self.has_member(&body.member_id) {
@@ -64,14 +64,14 @@ impl ConsumerGroup {
     }
 
     fn check_epoch(&self, member: &str, epoch: i32) -> Result<(), ErrorCode> {
-        if self.ledger.current(member).epoch == GroupEpoch(epoch) {
+        if self.store.current(member).epoch == GroupEpoch(epoch) {
             return Ok(());
         }
-        let speaks_classic = self
-            .ledger
+        let uses_classic_protocol = self
+            .store
             .subscription(member)
             .is_some_and(|member| member.classic.is_some());
-        Err(if speaks_classic {
+        Err(if uses_classic_protocol {
             ErrorCode::IllegalGeneration
         } else {
             ErrorCode::StaleMemberEpoch
@@ -80,7 +80,7 @@ impl ConsumerGroup {
 
     /// Whether members subscribe to a topic.
     pub(in super::super) fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.ledger.names_topic(topic)
+        self.store.names_topic(topic)
     }
 
     /// Whether an offset has expired. It has if no member subscribes to its topic, and either its own expiry time or

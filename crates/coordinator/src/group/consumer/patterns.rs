@@ -10,7 +10,7 @@ use std::{
 
 use protocol::{ErrorCode, TopicName};
 
-use super::{Beat, ConsumerGroup, refusal::Refusal};
+use super::{ConsumerGroup, HeartbeatContext, error::ConsumerGroupError};
 use crate::group::{
     effects::Effects,
     ids::GroupId,
@@ -23,7 +23,7 @@ const REFRESH_INTERVAL_MS: u64 = 10_000;
 
 /// A regular expression that is new to the group, with the topics that it matches.
 #[derive(Clone, Debug)]
-pub(in super::super) struct Fresh {
+pub(in super::super) struct NewPattern {
     pub(super) pattern: Arc<str>,
     pub(super) resolved: Arc<ResolvedPattern>,
     pub(super) compiled: TopicPattern,
@@ -54,22 +54,21 @@ fn resolve(pattern: &TopicPattern, fx: &Effects<'_>) -> ResolvedPattern {
 pub(in super::super) fn fresh(
     id: &GroupId,
     group: Option<&ConsumerGroup>,
-    beat: &Beat<'_>,
+    beat: &HeartbeatContext<'_>,
     fx: &Effects<'_>,
-) -> Result<Option<Fresh>, Refusal> {
+) -> Result<Option<NewPattern>, ConsumerGroupError> {
     let known = |pattern: &str| {
-        group.is_some_and(|group| {
-            group.ledger.uses_pattern(pattern) && group.ledger.resolved(pattern).is_some()
-        })
+        group
+            .is_some_and(|group| group.store.uses_pattern(pattern) && group.store.resolved(pattern).is_some())
     };
     let pattern = beat.body.subscribed_topic_regex.as_deref();
     let Some(pattern) = pattern.filter(|pattern| !pattern.is_empty() && !known(pattern)) else {
         return Ok(None);
     };
     if let Some(group) = group {
-        group.find_seat(beat, &beat.member_id(), beat.owned().as_ref(), fx.config)?;
+        group.find_slot(beat, &beat.member_id(), beat.owned().as_ref(), fx.config)?;
     }
-    let refused = |why: String| Refusal::new(ErrorCode::InvalidRegularExpression, why);
+    let refused = |why: String| ConsumerGroupError::new(ErrorCode::InvalidRegularExpression, why);
     let compiled = TopicPattern::compile(pattern).map_err(|error| refused(error.to_string()))?;
     let resolved = Arc::new(resolve(&compiled, fx));
     let pattern: Arc<str> = pattern.into();
@@ -78,7 +77,7 @@ pub(in super::super) fn fresh(
         let why = format!("SubscribedTopicRegex `{pattern}` matches more topics than can be written down.");
         return Err(refused(why));
     }
-    Ok(Some(Fresh {
+    Ok(Some(NewPattern {
         pattern,
         resolved,
         compiled,
@@ -89,14 +88,14 @@ impl ConsumerGroup {
     /// Removes unused regular expressions, and resolves those that are new or due for a refresh. Returns true if any
     /// expression now matches different topics.
     pub(super) fn refresh_patterns(&mut self, fx: &mut Effects<'_>) -> bool {
-        self.forget_unused_patterns(fx);
+        self.remove_unused_patterns(fx);
         let (version, now) = (fx.topics.version, fx.now.instant_ms);
         let due = self
             .patterns_seen
             .is_none_or(|(seen, at)| seen != version && now >= at.saturating_add(REFRESH_INTERVAL_MS));
-        let in_use = self.ledger.patterns_in_use();
+        let in_use = self.store.patterns_in_use();
         let stale: Vec<Arc<str>> = in_use
-            .filter(|pattern| due || self.ledger.resolved(pattern).is_none())
+            .filter(|pattern| due || self.store.resolved(pattern).is_none())
             .cloned()
             .collect();
         if due && !stale.is_empty() {
@@ -115,7 +114,7 @@ impl ConsumerGroup {
                     timestamp_ms: fx.now.wall_ms,
                 },
             };
-            let before = self.ledger.resolved(&pattern);
+            let before = self.store.resolved(&pattern);
             if before.is_some_and(|before| before.topics == resolved.topics) {
                 continue;
             }
@@ -129,12 +128,12 @@ impl ConsumerGroup {
         changed
     }
 
-    pub(super) fn forget_unused_patterns(&mut self, fx: &mut Effects<'_>) {
-        let ledger = &self.ledger;
-        self.compiled.retain(|pattern, _| ledger.uses_pattern(pattern));
+    pub(super) fn remove_unused_patterns(&mut self, fx: &mut Effects<'_>) {
+        let store = &self.store;
+        self.compiled.retain(|pattern, _| store.uses_pattern(pattern));
         let resolved = self.records().patterns.keys();
         let unused: Vec<Arc<str>> = resolved
-            .filter(|pattern| !self.ledger.uses_pattern(pattern))
+            .filter(|pattern| !self.store.uses_pattern(pattern))
             .cloned()
             .collect();
         for pattern in unused {

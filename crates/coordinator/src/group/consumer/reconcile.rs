@@ -29,7 +29,7 @@ pub(super) struct MustRejoin;
 
 /// The inputs of one reconciliation step.
 #[derive(Debug)]
-pub(super) struct Step<'a, F> {
+pub(super) struct ReconciliationStep<'a, F> {
     /// The member's current assignment.
     pub(super) current: &'a CurrentAssignment,
     /// The epoch of the target assignment.
@@ -42,7 +42,7 @@ pub(super) struct Step<'a, F> {
     pub(super) held_by_others: F,
 }
 
-impl<F: Fn(TopicId, PartitionIndex) -> bool> Step<'_, F> {
+impl<F: Fn(TopicId, PartitionIndex) -> bool> ReconciliationStep<'_, F> {
     /// Returns the member's next assignment, or `None` if nothing changes.
     pub(super) fn take(&self) -> Result<Option<CurrentAssignment>, MustRejoin> {
         let current = self.current;
@@ -164,7 +164,7 @@ mod tests {
         others: &[i32],
     ) -> Result<Option<CurrentAssignment>, MustRejoin> {
         let owned = owned.map(partitions);
-        Step {
+        ReconciliationStep {
             current,
             target_epoch: GroupEpoch(10),
             target: &partitions(target),

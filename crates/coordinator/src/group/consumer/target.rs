@@ -9,13 +9,13 @@ use protocol::{ErrorCode, PartitionIndex, TopicId};
 
 use super::{
     ConsumerGroup,
-    patterns::Fresh,
-    reconcile::{MustRejoin, Step},
-    refusal::Refusal,
-    seat::Seat,
+    error::ConsumerGroupError,
+    patterns::NewPattern,
+    reconcile::{MustRejoin, ReconciliationStep},
+    slot::MemberSlot,
 };
 use crate::group::{
-    assignor::{Assignment, AssignorKind, MemberSpec, Problem},
+    assignor::{Assignment, AssignorKind, GroupSpec, MemberSpec},
     config::GroupConfig,
     effects::Effects,
     ids::{GroupEpoch, MemberId},
@@ -50,14 +50,14 @@ impl ConsumerGroup {
     pub(super) fn follow_topics(&mut self, changed: bool, fx: &mut Effects<'_>) {
         let metadata_hash = self.hash_of(&fx.topics.view);
         self.topics_seen = Some(fx.topics.version);
-        if !changed && metadata_hash == self.ledger.metadata_hash() {
+        if !changed && metadata_hash == self.store.metadata_hash() {
             return;
         }
         if self.records().partition_metadata.is_some() {
             self.write(ConsumerChange::PartitionMetadata(None), fx);
         }
         let group = ConsumerGroupMetadata {
-            epoch: self.ledger.epoch().next(),
+            epoch: self.store.epoch().next(),
             metadata_hash,
         };
         self.write(ConsumerChange::Group(Some(group)), fx);
@@ -66,8 +66,8 @@ impl ConsumerGroup {
     /// Hashes the existing subscribed topics, including their replicas' racks if any member has a rack. The hash is the
     /// same on every broker, and 0 if there are no such topics.
     fn hash_of(&self, view: &TopicsView) -> i64 {
-        let with_racks = self.ledger.knows_racks();
-        let topics = self.ledger.topics().filter_map(|name| view.topic_by_name(name));
+        let with_racks = self.store.knows_racks();
+        let topics = self.store.topics().filter_map(|name| view.topic_by_name(name));
         let hash = topics.fold(0_u64, |hash, topic| {
             let of_topic = if with_racks {
                 topic.metadata_hash_with_racks
@@ -85,7 +85,7 @@ impl ConsumerGroup {
     /// Returns the assignor that most members request, or the first configured assignor.
     pub(super) fn assignor(&self, config: &GroupConfig) -> AssignorKind {
         let mut votes: BTreeMap<AssignorKind, usize> = BTreeMap::new();
-        for (_, member) in self.ledger.members() {
+        for (_, member) in self.store.members() {
             let asked = member.server_assignor.as_deref().and_then(AssignorKind::by_name);
             if let Some(kind) = asked.filter(|kind| config.consumer_assignors.contains(kind)) {
                 *votes.entry(kind).or_default() += 1;
@@ -100,7 +100,7 @@ impl ConsumerGroup {
     /// Returns the ids of the existing topics that a member subscribes to.
     fn wants(&self, member: &MemberSubscription, view: &TopicsView) -> BTreeSet<TopicId> {
         let pattern = member.pattern.as_ref();
-        let resolved = pattern.and_then(|pattern| self.ledger.resolved(pattern));
+        let resolved = pattern.and_then(|pattern| self.store.resolved(pattern));
         let matched = resolved.iter().flat_map(|resolved| &resolved.topics);
         let names = member.topics.iter().chain(matched);
         names
@@ -114,14 +114,14 @@ impl ConsumerGroup {
     /// assignment per join would starve the shard's other groups. A large assignment is therefore followed by a pause,
     /// and members that join during it are included in the next assignment. Until then they have no partitions, but
     /// they would have to wait for other members' heartbeats to release partitions anyway.
-    pub(super) fn assign_if_due(&mut self, fx: &mut Effects<'_>) -> Result<(), Refusal> {
-        let is_first = self.ledger.target_epoch() == GroupEpoch::JOINING;
+    pub(super) fn assign_if_due(&mut self, fx: &mut Effects<'_>) -> Result<(), ConsumerGroupError> {
+        let is_first = self.store.target_epoch() == GroupEpoch::JOINING;
         let is_due = is_first || fx.now.instant_ms >= self.assigns_not_before_ms;
-        if self.ledger.epoch() == self.ledger.target_epoch() || !is_due {
+        if self.store.epoch() == self.store.target_epoch() || !is_due {
             return Ok(());
         }
         self.assign(fx)?;
-        let topics = self.ledger.topics();
+        let topics = self.store.topics();
         let topics = topics.filter_map(|name| fx.topics.view.topic_by_name(name));
         let partitions = topics.map(TopicView::partition_count);
         let size = self.members() + partitions.sum::<usize>();
@@ -130,14 +130,14 @@ impl ConsumerGroup {
     }
 
     /// Computes the target assignment for the group epoch, and writes the entries that changed.
-    fn assign(&mut self, fx: &mut Effects<'_>) -> Result<(), Refusal> {
+    fn assign(&mut self, fx: &mut Effects<'_>) -> Result<(), ConsumerGroupError> {
         let mut targets = self.targets(fx);
         let mut changes = Vec::new();
-        for (id, _) in self.ledger.members() {
+        for (id, _) in self.store.members() {
             let mut target = targets.remove(id).unwrap_or_default();
             target.retain(|_, partitions| !partitions.is_empty());
             if self
-                .ledger
+                .store
                 .target(id.as_str())
                 .is_none_or(|before| **before != target)
             {
@@ -145,9 +145,9 @@ impl ConsumerGroup {
             }
         }
         if changes.iter().any(|change| !self.fits(change, fx)) {
-            return Err(Refusal::too_large("A member's assignment"));
+            return Err(ConsumerGroupError::too_large("A member's assignment"));
         }
-        for (id, records) in self.ledger.remainders() {
+        for (id, records) in self.store.leftovers() {
             if records.current.is_some() {
                 changes.push(ConsumerChange::Current(id.clone(), None));
             }
@@ -155,7 +155,7 @@ impl ConsumerGroup {
                 changes.push(ConsumerChange::Target(id.clone(), None));
             }
         }
-        changes.push(ConsumerChange::TargetEpoch(Some(self.ledger.epoch())));
+        changes.push(ConsumerChange::TargetEpoch(Some(self.store.epoch())));
         for change in changes {
             self.write(change, fx);
         }
@@ -164,14 +164,14 @@ impl ConsumerGroup {
 
     /// Rejects a subscription if the member's next target assignment would not fit in a record, because that would
     /// block new assignments for the whole group. `fresh` is its regular expression, if that is new to the group.
-    pub(super) fn check_share(
+    pub(super) fn check_assignment_size(
         &self,
         id: &MemberId,
-        seat: &Seat,
+        slot: &MemberSlot,
         said: &MemberSubscription,
-        fresh: Option<&Fresh>,
+        fresh: Option<&NewPattern>,
         fx: &Effects<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ConsumerGroupError> {
         let mut wanted = self.wants(said, &fx.topics.view);
         let matched = fresh.into_iter().flat_map(|fresh| &fresh.resolved.topics);
         wanted.extend(matched.filter_map(|name| Some(fx.topics.view.topic_by_name(name)?.id)));
@@ -185,8 +185,8 @@ impl ConsumerGroup {
         }
         // The subscribed partitions would not all fit, but the member's share may. This is rare enough for a trial run.
         let mut tried = self.clone();
-        if let Seat::Of(holder) = seat {
-            let target = self.ledger.target(holder.as_str()).cloned();
+        if let MemberSlot::Replaces(holder) = slot {
+            let target = self.store.target(holder.as_str()).cloned();
             tried.apply(ConsumerChange::Member(holder.clone(), None));
             tried.apply(ConsumerChange::Target(holder.clone(), None));
             tried.apply(ConsumerChange::Target(id.clone(), target));
@@ -200,7 +200,7 @@ impl ConsumerGroup {
         if self.fits(&ConsumerChange::Target(id.clone(), Some(Arc::new(share))), fx) {
             Ok(())
         } else {
-            Err(Refusal::too_large("The member's assignment"))
+            Err(ConsumerGroupError::too_large("The member's assignment"))
         }
     }
 
@@ -212,7 +212,7 @@ impl ConsumerGroup {
         let mut subscriptions: BTreeMap<(&BTreeSet<Arc<str>>, Option<&str>), usize> = BTreeMap::new();
         let mut last: Option<(&MemberSubscription, usize)> = None;
         let mut members = Vec::with_capacity(self.members());
-        for (id, said) in self.ledger.members() {
+        for (id, said) in self.store.members() {
             let same = last.filter(|(last, _)| last.topics == said.topics && last.pattern == said.pattern);
             let number = same.map_or_else(
                 || {
@@ -232,9 +232,9 @@ impl ConsumerGroup {
             instance: said.instance_id.as_ref(),
             rack: said.rack_id.as_deref(),
             topics: &wanted[topics],
-            assigned: self.ledger.target(id.as_str()).map_or(&NOTHING, AsRef::as_ref),
+            assigned: self.store.target(id.as_str()).map_or(&NOTHING, AsRef::as_ref),
         });
-        let problem = Problem {
+        let problem = GroupSpec {
             members: members.collect(),
             topics: view,
         };
@@ -247,27 +247,27 @@ impl ConsumerGroup {
         id: &MemberId,
         owned: Option<&Assignment>,
         fx: &mut Effects<'_>,
-    ) -> Result<(), Refusal> {
-        let current = self.ledger.current(id.as_str());
-        let target = self.ledger.target(id.as_str()).cloned().unwrap_or_default();
+    ) -> Result<(), ConsumerGroupError> {
+        let current = self.store.current(id.as_str());
+        let target = self.store.target(id.as_str()).cloned().unwrap_or_default();
         let has = |assignment: &Assignment, topic: TopicId, partition: PartitionIndex| {
             assignment
                 .get(&topic)
                 .is_some_and(|partitions| partitions.contains(&partition))
         };
-        let step = Step {
+        let step = ReconciliationStep {
             current: &current,
-            target_epoch: self.ledger.target_epoch(),
+            target_epoch: self.store.target_epoch(),
             target: &target,
             owned,
             held_by_others: |topic: TopicId, partition: PartitionIndex| {
                 let itself =
                     has(&current.assigned, topic, partition) || has(&current.revoking, topic, partition);
-                self.ledger.holders(topic, partition) > usize::from(itself)
+                self.store.holders(topic, partition) > usize::from(itself)
             },
         };
         let next = step.take().map_err(|MustRejoin| {
-            Refusal::new(
+            ConsumerGroupError::new(
                 ErrorCode::FencedMemberEpoch,
                 "The member is in an unknown state. It must abandon all its partitions and rejoin.",
             )
@@ -278,12 +278,12 @@ impl ConsumerGroup {
         let is_revoking = next.state == MemberState::UnrevokedPartitions;
         let change = ConsumerChange::Current(id.clone(), Some(Arc::new(next)));
         if !self.fits(&change, fx) {
-            return Err(Refusal::too_large("The member's assignment"));
+            return Err(ConsumerGroupError::too_large("The member's assignment"));
         }
         self.write(change, fx);
         // Classic members have join and sync timers instead.
         let timeout_ms = self
-            .ledger
+            .store
             .subscription(id.as_str())
             .filter(|member| is_revoking && member.classic.is_none())
             .map(|member| member.rebalance_timeout_ms);

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use protocol::ErrorCode;
 
-use super::refusal::Refusal;
+use super::error::ConsumerGroupError;
 use crate::group::{
     config::GroupConfig,
     ids::{GroupEpoch, fits},
@@ -17,10 +17,10 @@ pub(in super::super) fn refuse(
     api_version: i16,
     body: &ConsumerGroupHeartbeatRequest,
     config: &GroupConfig,
-) -> Option<Refusal> {
+) -> Option<ConsumerGroupError> {
     let epoch = GroupEpoch(body.member_epoch);
     let blank = |text: &str| text.trim().is_empty();
-    let invalid = |why: &str| Some(Refusal::new(ErrorCode::InvalidRequest, why));
+    let invalid = |why: &str| Some(ConsumerGroupError::new(ErrorCode::InvalidRequest, why));
     let names_itself =
         api_version >= MEMBER_ID_REQUIRED || epoch > GroupEpoch::JOINING || epoch == GroupEpoch::LEAVING;
     if names_itself && blank(&body.member_id) {
@@ -52,11 +52,11 @@ pub(in super::super) fn refuse(
                 "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
             );
         }
-    } else if epoch == GroupEpoch::AWAY {
+    } else if epoch == GroupEpoch::STATIC_LEAVING {
         if body.instance_id.is_none() {
             return invalid("InstanceId can't be null.");
         }
-    } else if epoch < GroupEpoch::AWAY {
+    } else if epoch < GroupEpoch::STATIC_LEAVING {
         return invalid("MemberEpoch is invalid.");
     }
     // Requests allow longer strings than records do.
@@ -85,7 +85,7 @@ pub(in super::super) fn refuse(
         return None;
     }
     let known: Vec<&str> = config.consumer_assignors.iter().map(|kind| kind.name()).collect();
-    Some(Refusal::new(
+    Some(ConsumerGroupError::new(
         ErrorCode::UnsupportedAssignor,
         format!(
             "ServerAssignor {assignor} is not supported. Supported assignors: {}.",

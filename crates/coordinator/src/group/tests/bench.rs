@@ -24,8 +24,8 @@ use protocol::{ErrorCode, TopicId, TopicName};
 use uuid::Uuid;
 
 use crate::group::{
-    Answer, Barrier, Caller, CoordinatorRecord, GroupConfig, GroupReply, GroupRequest, GroupShard, Now,
-    Outcome, ReplyToken, TopicView, TopicsView, VisibleTopics, embedded::Subscription, records::new_targets,
+    Barrier, Caller, CoordinatorRecord, GroupConfig, GroupReply, GroupRequest, GroupShard, Now, Outcome,
+    ReplyToken, Response, TopicView, TopicsView, VisibleTopics, embedded::Subscription, records::new_targets,
     shard::Group,
 };
 
@@ -178,7 +178,7 @@ pub(super) struct Bench {
     pub(super) events: Vec<usize>,
     view: Arc<TopicsView>,
     /// The responses, each with the log length that it waits for.
-    pub(super) answers: BTreeMap<ReplyToken, (Answer, usize)>,
+    pub(super) answers: BTreeMap<ReplyToken, (Response, usize)>,
     versions: BTreeMap<ReplyToken, i16>,
     /// The number of target assignments computed.
     pub(super) targets: u64,
@@ -250,7 +250,7 @@ impl Bench {
     }
 
     /// Records a response. It must be the only one for its request, and must encode in the request's version.
-    fn take(&mut self, answer: Answer) {
+    fn take(&mut self, answer: Response) {
         encode(&answer.reply, self.versions[&answer.token]);
         check_barrier(&answer);
         let token = answer.token;
@@ -494,7 +494,7 @@ fn compare_at_rest(wrote: &GroupShard, replayed: &GroupShard) {
                 }
             }
             (Group::Consumer(wrote), Group::Consumer(replayed)) => {
-                assert_eq!(wrote.ledger(), replayed.ledger(), "{id}");
+                assert_eq!(wrote.store(), replayed.store(), "{id}");
             }
             (wrote, replayed) => panic!("{id} has another protocol: {wrote:#?}, {replayed:#?}"),
         }
@@ -502,7 +502,7 @@ fn compare_at_rest(wrote: &GroupShard, replayed: &GroupShard) {
 }
 
 /// Checks that a response that depends on records waits for their commit.
-fn check_barrier(answer: &Answer) {
+fn check_barrier(answer: &Response) {
     let shows_records = match &answer.reply {
         GroupReply::Join(_)
         | GroupReply::Sync(_)

@@ -80,7 +80,7 @@ struct Client {
 
 /// The context of a request, kept until its response arrives.
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct PendingRequest {
     client: usize,
     generation: i32,
     commits: Option<i64>,
@@ -89,7 +89,7 @@ struct Asked {
 struct World {
     bench: Bench,
     clients: Vec<Client>,
-    asked: HashMap<ReplyToken, Asked>,
+    asked: HashMap<ReplyToken, PendingRequest>,
     /// How much of the log is committed.
     committed: usize,
     delivered: BTreeSet<ReplyToken>,
@@ -140,7 +140,7 @@ impl World {
 
     fn ask(&mut self, client: usize, token: ReplyToken, commits: Option<i64>) {
         let generation = self.clients[client].generation;
-        let asked = Asked {
+        let asked = PendingRequest {
             client,
             generation,
             commits,
@@ -316,7 +316,7 @@ impl World {
     }
 
     /// Handles a response that waited for the log to be committed up to `upto`.
-    fn take(&mut self, token: ReplyToken, asked: Asked, reply: &GroupReply, upto: usize) {
+    fn take(&mut self, token: ReplyToken, asked: PendingRequest, reply: &GroupReply, upto: usize) {
         let client = asked.client;
         let error = error_of(reply);
         if let Some(offset) = asked.commits {

@@ -8,7 +8,7 @@ use crate::group::{
 
 /// A summary of a group's records between two events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Look {
+struct GroupSummary {
     kind: GroupKind,
     /// Its generation, or its epoch.
     number: i32,
@@ -17,7 +17,7 @@ struct Look {
     statics: usize,
 }
 
-impl Look {
+impl GroupSummary {
     /// Summarizes a group. Returns `None` if it only has offsets.
     fn at(snapshot: &GroupSnapshot) -> Option<Self> {
         if let Some(group) = &snapshot.group {
@@ -98,11 +98,11 @@ impl Replica {
         }
     }
 
-    fn looks(&self) -> BTreeMap<GroupId, Look> {
+    fn looks(&self) -> BTreeMap<GroupId, GroupSummary> {
         let snapshot = self.shard.snapshot();
         let groups = snapshot.0.iter();
         groups
-            .filter_map(|(id, group)| Some((id.clone(), Look::at(group)?)))
+            .filter_map(|(id, group)| Some((id.clone(), GroupSummary::at(group)?)))
             .collect()
     }
 
@@ -115,7 +115,7 @@ impl Replica {
 
 /// Whether an event deleted a group, which is only allowed without members. Otherwise its generation or epoch must not
 /// decrease, under either protocol.
-fn has_ended(before: Look, after: Option<Look>) -> bool {
+fn has_ended(before: GroupSummary, after: Option<GroupSummary>) -> bool {
     // A classic static member that replaces the last KIP-848 member recreates the group.
     let is_replaced = before.kind == GroupKind::Consumer && (before.members, before.statics) == (1, 1);
     match after {

@@ -16,7 +16,7 @@ use crate::group::records::{Change, OffsetKey, OffsetValue};
 use crate::group::{GroupShard, Outcome};
 use crate::group_runtime::GroupContext;
 use crate::runtime::CoordinatorRecord;
-use crate::runtime::clock::tests::Unset;
+use crate::runtime::clock::tests::UnknownWallClock;
 
 const EPOCH: LeaderEpoch = LeaderEpoch(0);
 
@@ -88,20 +88,20 @@ async fn committed(partition: &Partition) {
     .await;
 }
 
-async fn load_now(partition: &Arc<Partition>) -> Result<Loaded<GroupShard>, LoadError> {
+async fn load_now(partition: &Arc<Partition>) -> Result<LoadedShard<GroupShard>, LoadError> {
     let moved = Notify::new();
     load(
         partition,
         EPOCH,
         &moved,
         &GroupContext::default(),
-        &Clock::start(Arc::new(Unset)),
+        &Clock::start(Arc::new(UnknownWallClock)),
     )
     .await
 }
 
 /// The groups that a shard has.
-fn groups(loaded: &Loaded<GroupShard>) -> Vec<String> {
+fn groups(loaded: &LoadedShard<GroupShard>) -> Vec<String> {
     let snapshot = loaded.shard.snapshot();
     snapshot.0.keys().map(ToString::to_string).collect()
 }
@@ -188,7 +188,7 @@ async fn batches_of_several_records_that_contradict_each_other_do_not_hold_a_loa
 fn a_batch_that_is_found_and_never_read_is_left_behind() {
     // The search always finds the batch with these offsets, which looks intact on its own.
     let batch = 10..1000;
-    let (mut from, mut tries, mut turns) = (Offset(batch.start), Tries::default(), 0);
+    let (mut from, mut tries, mut turns) = (Offset(batch.start), ReadAttempts::default(), 0);
     while from < Offset(batch.end) {
         let next = tries.asked(from);
         tries.found(from, next);
@@ -196,7 +196,7 @@ fn a_batch_that_is_found_and_never_read_is_left_behind() {
         from = next;
         turns += 1;
     }
-    assert_eq!(turns, i64::from(TRIES) + batch.end - batch.start);
+    assert_eq!(turns, i64::from(MAX_READ_ATTEMPTS) + batch.end - batch.start);
     // After that batch, the retry count is reset.
     tries.found(from, Offset(batch.end + 10));
     assert_eq!(tries.asked(from), from);
@@ -255,11 +255,11 @@ async fn what_is_not_committed_is_told_and_not_waited_for_without_end() {
     tokio::time::pause();
     let outcome = load_now(&partition).await.map(|loaded| groups(&loaded));
     tokio::time::resume();
-    let unsettled = |error: &LoadError| {
-        matches!(error, LoadError::Unsettled { end, high_watermark }
+    let uncommitted_error = |error: &LoadError| {
+        matches!(error, LoadError::Uncommitted { end, high_watermark }
             if (*end, *high_watermark) == (Offset(1), Offset(0)))
     };
-    assert!(outcome.as_ref().is_err_and(unsettled), "{outcome:?}");
+    assert!(outcome.as_ref().is_err_and(uncommitted_error), "{outcome:?}");
     replicate(&one, &two, tp).await;
     let loaded = load_now(&partition).await.expect("loads");
     assert_eq!(groups(&loaded), all_but(1, &[]));

@@ -10,33 +10,33 @@ use protocol::{Offset, ProducerId};
 use replication::{AppendRefused, AppendTicket, EndTransaction};
 use tokio::sync::oneshot;
 
-use super::{Job, ROUND_BYTES, Round, journal, pop_if, refuse};
+use super::{Job, ROUND_BYTES, ServingShard, journal, pop_if, reject};
 use crate::runtime::shard::{LogRecord, Shard};
-use crate::runtime::{Answer, CoordinatorRecord, ReplyToken, TransactionWriter};
+use crate::runtime::{CoordinatorRecord, ReplyToken, Response, TransactionWriter};
 
 impl<S: Shard> Job<S> {
     /// Whether it writes in a producer's transaction, or ends one.
-    pub(super) fn is_of_transaction(&self) -> bool {
+    pub(super) fn is_transactional(&self) -> bool {
         match self {
             Self::Request { request, .. } => S::writer(request).is_some(),
             Self::EndTransaction { .. } => true,
-            Self::TopicsDeleted(_) | Self::Look(_) => false,
+            Self::TopicsDeleted(_) | Self::Inspect(_) => false,
         }
     }
 }
 
 /// An append that has been queued but has not completed.
-struct Appending<S: Shard> {
+struct PendingAppend<S: Shard> {
     ticket: AppendTicket,
-    what: Appended<S>,
+    what: AppendKind<S>,
 }
 
-enum Appended<S: Shard> {
+enum AppendKind<S: Shard> {
     Records {
         producer: ProducerId,
         token: ReplyToken,
         records: Vec<CoordinatorRecord>,
-        answers: Vec<Answer<S::Reply>>,
+        answers: Vec<Response<S::Reply>>,
     },
     Marker {
         end: EndTransaction,
@@ -44,14 +44,14 @@ enum Appended<S: Shard> {
     },
 }
 
-impl<S: Shard> Round<'_, S> {
+impl<S: Shard> ServingShard<'_, S> {
     /// Writes the transactional jobs at the front of the queue, up to the first other job.
     pub(super) async fn write_in_transactions(&mut self, jobs: &mut VecDeque<Job<S>>) {
         // Queue all appends before waiting for the first.
         let mut appending = Vec::new();
         let mut bytes = 0;
         while bytes < ROUND_BYTES
-            && let Some(job) = pop_if(jobs, Job::is_of_transaction)
+            && let Some(job) = pop_if(jobs, Job::is_transactional)
         {
             let queued = match job {
                 Job::EndTransaction { end, marked } => Some(self.queue_marker(end, marked)),
@@ -61,19 +61,19 @@ impl<S: Shard> Round<'_, S> {
                         self.queue_records(writer, token, *request, &mut bytes)
                     }
                     (_, Err(refused)) => {
-                        refuse::<S>(reply, journal::code_of(refused));
+                        reject::<S>(reply, journal::code_of(refused));
                         None
                     }
                     (None, Ok(())) => unreachable!("it is of no transaction"),
                 },
-                Job::TopicsDeleted(_) | Job::Look(_) => unreachable!("it is of no transaction"),
+                Job::TopicsDeleted(_) | Job::Inspect(_) => unreachable!("it is of no transaction"),
             };
             appending.extend(queued);
         }
-        for Appending { mut ticket, what } in appending {
+        for PendingAppend { mut ticket, what } in appending {
             let appended = ticket.appended().await;
             match what {
-                Appended::Marker { end, marked } => {
+                AppendKind::Marker { end, marked } => {
                     if let Ok(appended) = &appended {
                         self.end = appended.base_offset.next();
                         self.shard.transaction_ended(end.producer_id, end.marker.end);
@@ -81,14 +81,14 @@ impl<S: Shard> Round<'_, S> {
                     // The marker's sender may have stopped waiting.
                     let _ = marked.send(appended.map(|_| ticket));
                 }
-                Appended::Records {
+                AppendKind::Records {
                     producer,
                     token,
                     records,
                     answers,
                 } => match appended {
                     Ok(appended) => {
-                        self.take_over(producer, appended.base_offset, &records);
+                        self.apply_appended(producer, appended.base_offset, &records);
                         self.answer(answers);
                     }
                     Err(refused) => self.send(token, Err(journal::code_of(refused))),
@@ -101,10 +101,10 @@ impl<S: Shard> Round<'_, S> {
         &self,
         end: EndTransaction,
         marked: oneshot::Sender<Result<AppendTicket, AppendRefused>>,
-    ) -> Appending<S> {
-        Appending {
+    ) -> PendingAppend<S> {
+        PendingAppend {
             ticket: journal::append_marker(&self.task.partition, self.task.epoch, &end),
-            what: Appended::Marker { end, marked },
+            what: AppendKind::Marker { end, marked },
         }
     }
 
@@ -115,19 +115,19 @@ impl<S: Shard> Round<'_, S> {
         token: ReplyToken,
         request: S::Request,
         bytes: &mut usize,
-    ) -> Option<Appending<S>> {
+    ) -> Option<PendingAppend<S>> {
         let now = self.clock.now();
         let outcome = self.shard.handle(now, token, request);
-        debug_assert!(outcome.orders.is_empty() && outcome.events.is_empty());
+        debug_assert!(outcome.commands.is_empty() && outcome.events.is_empty());
         if outcome.records.is_empty() {
             self.answer(outcome.replies);
             return None;
         }
         *bytes += outcome.records.iter().map(CoordinatorRecord::size).sum::<usize>();
         let (partition, epoch) = (&self.task.partition, self.task.epoch);
-        Some(Appending {
+        Some(PendingAppend {
             ticket: journal::append_in_transaction(partition, epoch, now.wall_ms, writer, &outcome.records),
-            what: Appended::Records {
+            what: AppendKind::Records {
                 producer: writer.producer_id,
                 token,
                 records: outcome.records,
@@ -137,7 +137,7 @@ impl<S: Shard> Round<'_, S> {
     }
 
     /// Applies appended records to the shard, as loading the log would.
-    fn take_over(&mut self, producer: ProducerId, base: Offset, records: &[CoordinatorRecord]) {
+    fn apply_appended(&mut self, producer: ProducerId, base: Offset, records: &[CoordinatorRecord]) {
         let mut offset = base;
         for record in records {
             let replayed = self.shard.replay(LogRecord {

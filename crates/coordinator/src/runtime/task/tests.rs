@@ -8,7 +8,7 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::super::clock::tests::Unset;
+use super::super::clock::tests::UnknownWallClock;
 use super::super::loader::tests::sole_leader;
 use super::*;
 use crate::group::{Caller, GroupReply, GroupRequest, GroupShard, VisibleTopics};
@@ -34,8 +34,8 @@ pub(super) fn with_jobs(
         deleted_topics: Vec::new(),
         writes: WritePause::default(),
         context,
-        dates: Arc::new(Unset),
-        orders: Arc::new(|_, order| match order {}),
+        wall_clock: Arc::new(UnknownWallClock),
+        commands: Arc::new(|_, command| match command {}),
         commit_timeout: DEADLINE,
         stop: CancellationToken::new(),
     };
@@ -43,7 +43,7 @@ pub(super) fn with_jobs(
 }
 
 fn look(look: impl FnOnce() + Send + 'static) -> Job<GroupShard> {
-    Job::Look(Box::new(move |_| look()))
+    Job::Inspect(Box::new(move |_| look()))
 }
 
 /// Blocks the worker thread until the current round exceeds its time limit.

@@ -5,8 +5,8 @@ use protocol::{CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerEpoch, Produ
 
 use crate::runtime::{Barrier, CoordinatorRecord, Now, ReplyToken};
 use crate::transaction::{
-    AddPartitions, EndTransaction, FeatureLevel, InitializeProducer, MarkerOrder, MarkerReport, MarkersAre,
-    Partitions, Producer, Reply, Status, Transaction, TransactionConfig, TransactionReply,
+    AddPartitions, EndTransaction, FeatureLevel, InitializeProducer, MarkerCommand, MarkerReport,
+    MarkerResult, Partitions, Producer, Reply, Status, Transaction, TransactionConfig, TransactionReply,
     TransactionRequest, TransactionShard, TransactionView, TransactionalId, record,
 };
 
@@ -71,7 +71,7 @@ pub(super) struct Bench {
     pub(super) now: Now,
     pub(super) log: Vec<CoordinatorRecord>,
     /// Marker commands that have not been reported yet.
-    pub(super) orders: Vec<MarkerOrder>,
+    pub(super) commands: Vec<MarkerCommand>,
     /// The barrier of the last response.
     pub(super) barrier: Barrier,
     epoch: i32,
@@ -98,7 +98,7 @@ impl Bench {
             shard,
             now,
             log: Vec::new(),
-            orders: Vec::new(),
+            commands: Vec::new(),
             barrier: Barrier::Now,
             epoch: 0,
         }
@@ -125,7 +125,7 @@ impl Bench {
         shard.lead(CoordinatorEpoch(self.epoch));
         shard.loaded(self.now);
         self.shard = shard;
-        self.orders.clear();
+        self.commands.clear();
         self.pass(0);
     }
 
@@ -141,8 +141,8 @@ impl Bench {
         {
             let outcome = self.shard.tick(self.now);
             self.log.extend(outcome.records);
-            self.orders
-                .extend(outcome.orders.into_iter().map(|order| order.order));
+            self.commands
+                .extend(outcome.commands.into_iter().map(|command| command.command));
         }
     }
 
@@ -150,9 +150,9 @@ impl Bench {
         let token = ReplyToken(self.log.len() as u64);
         let mut outcome = self.shard.handle(self.now, token, request);
         self.log.extend(outcome.records);
-        for order in outcome.orders {
-            assert_eq!(order.after, Barrier::Committed, "markers rest on a decision");
-            self.orders.push(order.order);
+        for command in outcome.commands {
+            assert_eq!(command.after, Barrier::Committed, "markers rest on a decision");
+            self.commands.push(command.command);
         }
         let answer = outcome.replies.pop().expect("each request is answered");
         assert!(answer.token == token && outcome.replies.is_empty());
@@ -170,15 +170,15 @@ impl Bench {
 
     /// Reports all requested markers as written.
     pub(super) fn settle(&mut self) {
-        for order in std::mem::take(&mut self.orders) {
-            self.report(&order, MarkersAre::Settled(order.partitions.clone()));
+        for command in std::mem::take(&mut self.commands) {
+            self.report(&command, MarkerResult::Settled(command.partitions.clone()));
         }
     }
 
-    pub(super) fn report(&mut self, order: &MarkerOrder, markers: MarkersAre) {
+    pub(super) fn report(&mut self, command: &MarkerCommand, markers: MarkerResult) {
         let report = MarkerReport {
-            transactional_id: order.transactional_id.clone(),
-            decision: order.decision,
+            transactional_id: command.transactional_id.clone(),
+            command_id: command.command_id,
             markers,
         };
         let reply = self.ask(TransactionRequest::Report(report));

@@ -19,7 +19,7 @@ fn a_commit_in_the_last_epoch_gives_a_fresh_producer() {
     bench.ask(add(last, &[0])).expect("joins");
     assert_eq!(bench.producer(end(last, Commit, V2)), Ok(Producer::first(FRESH)));
     // The marker fences the last epoch.
-    assert_eq!(bench.orders[0].producer, producer(1, 32_767));
+    assert_eq!(bench.commands[0].producer, producer(1, 32_767));
     assert_eq!(bench.describe().producer, producer(1, 32_767));
     for life in 0..2 {
         bench.settle();
@@ -110,8 +110,8 @@ fn another_instance_raises_the_epoch_once_for_what_is_open_and_once_for_itself()
     let wait = Err(ErrorCode::ConcurrentTransactions);
     assert_eq!(bench.producer(initialize(None)), wait);
     assert_eq!(bench.producer(initialize(None)), wait);
-    assert_eq!(bench.orders.len(), 1);
-    assert_eq!(bench.orders[0].producer, producer(1, 6));
+    assert_eq!(bench.commands.len(), 1);
+    assert_eq!(bench.commands[0].producer, producer(1, 6));
     bench.settle();
     // The old instance is fenced immediately, not only after the next response.
     assert_eq!(

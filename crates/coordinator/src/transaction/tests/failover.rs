@@ -5,7 +5,7 @@ use protocol::batch::TransactionEnd::Commit;
 use protocol::batch::TransactionVersion::{V1, V2};
 
 use super::bench::{Bench, add, end, initialize, partitions};
-use crate::transaction::{MarkersAre, Status, TransactionReply, TransactionRequest, VerifyPartitions};
+use crate::transaction::{MarkerResult, Status, TransactionReply, TransactionRequest, VerifyPartitions};
 
 #[test]
 fn every_marker_is_ordered_again_by_the_next_coordinator() {
@@ -13,22 +13,22 @@ fn every_marker_is_ordered_again_by_the_next_coordinator() {
     let mine = bench.producer(initialize(None)).expect("begins");
     bench.ask(add(mine, &[0, 1])).expect("joins");
     bench.ask(end(mine, Commit, V2)).expect("ends");
-    let first = bench.orders[0].clone();
+    let first = bench.commands[0].clone();
     assert_eq!(first.partitions, partitions(&[0, 1]));
-    bench.report(&first, MarkersAre::Settled(partitions(&[0])));
+    bench.report(&first, MarkerResult::Settled(partitions(&[0])));
     assert_eq!(
         bench.describe().partitions,
         partitions(&[1]),
         "who has its marker is not shown"
     );
     bench.fail_over();
-    let again = bench.orders[0].clone();
+    let again = bench.commands[0].clone();
     assert_eq!(again.partitions, partitions(&[0, 1]));
     assert_eq!(again.marker.coordinator_epoch, CoordinatorEpoch(1));
     // A report for the previous coordinator's command says nothing about the markers now in flight.
-    bench.report(&first, MarkersAre::Settled(partitions(&[0, 1])));
+    bench.report(&first, MarkerResult::Settled(partitions(&[0, 1])));
     assert_eq!(bench.status(), Status::PrepareCommit);
-    bench.report(&again, MarkersAre::Settled(partitions(&[0, 1])));
+    bench.report(&again, MarkerResult::Settled(partitions(&[0, 1])));
     assert_eq!(bench.status(), Status::CompleteCommit);
 }
 
@@ -36,17 +36,17 @@ fn every_marker_is_ordered_again_by_the_next_coordinator() {
 fn a_late_report_does_not_complete_the_next_transaction() {
     let mut bench = Bench::new();
     let mine = bench.producer(initialize(None)).expect("begins");
-    let mut orders = Vec::new();
+    let mut commands = Vec::new();
     for _ in 0..2 {
         bench.ask(add(mine, &[0])).expect("joins");
         bench.ask(end(mine, Commit, V1)).expect("ends");
-        orders.push(bench.orders[0].clone());
-        if orders.len() == 1 {
+        commands.push(bench.commands[0].clone());
+        if commands.len() == 1 {
             bench.settle();
         }
     }
-    assert_eq!(orders[0].producer, orders[1].producer);
-    bench.report(&orders[0], MarkersAre::Settled(partitions(&[0])));
+    assert_eq!(commands[0].producer, commands[1].producer);
+    bench.report(&commands[0], MarkerResult::Settled(partitions(&[0])));
     assert_eq!(bench.status(), Status::PrepareCommit);
     bench.settle();
     assert_eq!(bench.status(), Status::CompleteCommit);
@@ -58,13 +58,13 @@ fn refused_markers_are_ordered_again_after_a_while() {
     let mine = bench.producer(initialize(None)).expect("begins");
     bench.ask(add(mine, &[0, 1])).expect("joins");
     bench.ask(end(mine, Commit, V2)).expect("ends");
-    let order = bench.orders.remove(0);
-    bench.report(&order, MarkersAre::Settled(partitions(&[1])));
-    bench.report(&order, MarkersAre::Refused);
+    let command = bench.commands.remove(0);
+    bench.report(&command, MarkerResult::Settled(partitions(&[1])));
+    bench.report(&command, MarkerResult::Refused);
     bench.pass(9_999);
-    assert_eq!(bench.orders, []);
+    assert_eq!(bench.commands, []);
     bench.pass(1);
-    assert_eq!(bench.orders[0].partitions, partitions(&[0]));
+    assert_eq!(bench.commands[0].partitions, partitions(&[0]));
     bench.settle();
     assert_eq!(bench.status(), Status::CompleteCommit);
 }

@@ -21,14 +21,14 @@ const FOREIGN: (i64, i16) = (9, 5);
 
 /// The response: an error, or the producer id and epoch that the client continues with.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Says {
+enum ExpectedResponse {
     Code(ErrorCode),
     As((i64, i16)),
 }
-use Says::{As, Code};
+use ExpectedResponse::{As, Code};
 
 #[derive(Clone, Copy, Debug)]
-enum Asks {
+enum ClientRequest {
     /// InitProducerId by a client that has just started.
     Anew,
     /// InitProducerId with producer id and epoch.
@@ -41,7 +41,7 @@ enum Asks {
     Abort(TransactionVersion, (i64, i16)),
 }
 
-impl Asks {
+impl ClientRequest {
     fn request(self) -> TransactionRequest {
         let who = |(id, epoch)| producer(id, epoch);
         match self {
@@ -57,235 +57,337 @@ impl Asks {
 
 /// The columns are the state, request, response, next state and number of records. An end without partitions writes
 /// both of its records at once.
-const TABLE: &[(Status, Asks, Says, Status, usize)] = &[
-    (Empty, Asks::Anew, As(LATER), Empty, 1),
-    (Empty, Asks::Again(CURRENT), As(LATER), Empty, 1),
-    (Empty, Asks::Again(BEFORE), As(CURRENT), Empty, 0),
-    (Empty, Asks::Again(OLDER), Code(ProducerFenced), Empty, 0),
-    (Empty, Asks::Again(FOREIGN), Code(ProducerFenced), Empty, 0),
-    (Empty, Asks::Add(CURRENT), Code(NoError), Ongoing, 1),
-    (Empty, Asks::Add(BEFORE), Code(ProducerFenced), Empty, 0),
-    (Empty, Asks::Add(LATER), Code(ProducerFenced), Empty, 0),
+const TABLE: &[(Status, ClientRequest, ExpectedResponse, Status, usize)] = &[
+    (Empty, ClientRequest::Anew, As(LATER), Empty, 1),
+    (Empty, ClientRequest::Again(CURRENT), As(LATER), Empty, 1),
+    (Empty, ClientRequest::Again(BEFORE), As(CURRENT), Empty, 0),
+    (Empty, ClientRequest::Again(OLDER), Code(ProducerFenced), Empty, 0),
     (
         Empty,
-        Asks::Add(FOREIGN),
+        ClientRequest::Again(FOREIGN),
+        Code(ProducerFenced),
+        Empty,
+        0,
+    ),
+    (Empty, ClientRequest::Add(CURRENT), Code(NoError), Ongoing, 1),
+    (Empty, ClientRequest::Add(BEFORE), Code(ProducerFenced), Empty, 0),
+    (Empty, ClientRequest::Add(LATER), Code(ProducerFenced), Empty, 0),
+    (
+        Empty,
+        ClientRequest::Add(FOREIGN),
         Code(InvalidProducerIdMapping),
         Empty,
         0,
     ),
-    (Empty, Asks::Commit(V1, CURRENT), Code(InvalidTxnState), Empty, 0),
-    (Empty, Asks::Abort(V1, CURRENT), Code(InvalidTxnState), Empty, 0),
-    (Empty, Asks::Commit(V2, CURRENT), Code(InvalidTxnState), Empty, 0),
-    (Empty, Asks::Abort(V2, CURRENT), As(LATER), CompleteAbort, 2),
-    (Empty, Asks::Abort(V2, BEFORE), Code(ProducerFenced), Empty, 0),
-    (Ongoing, Asks::Anew, Code(ConcurrentTransactions), PrepareAbort, 1),
+    (
+        Empty,
+        ClientRequest::Commit(V1, CURRENT),
+        Code(InvalidTxnState),
+        Empty,
+        0,
+    ),
+    (
+        Empty,
+        ClientRequest::Abort(V1, CURRENT),
+        Code(InvalidTxnState),
+        Empty,
+        0,
+    ),
+    (
+        Empty,
+        ClientRequest::Commit(V2, CURRENT),
+        Code(InvalidTxnState),
+        Empty,
+        0,
+    ),
+    (
+        Empty,
+        ClientRequest::Abort(V2, CURRENT),
+        As(LATER),
+        CompleteAbort,
+        2,
+    ),
+    (
+        Empty,
+        ClientRequest::Abort(V2, BEFORE),
+        Code(ProducerFenced),
+        Empty,
+        0,
+    ),
     (
         Ongoing,
-        Asks::Again(CURRENT),
+        ClientRequest::Anew,
         Code(ConcurrentTransactions),
         PrepareAbort,
         1,
     ),
-    (Ongoing, Asks::Again(BEFORE), Code(ProducerFenced), Ongoing, 0),
-    (Ongoing, Asks::Add(CURRENT), Code(NoError), Ongoing, 0),
-    (Ongoing, Asks::AddMore(CURRENT), Code(NoError), Ongoing, 1),
-    (Ongoing, Asks::AddMore(BEFORE), Code(ProducerFenced), Ongoing, 0),
-    (Ongoing, Asks::Commit(V1, CURRENT), As(CURRENT), PrepareCommit, 1),
-    (Ongoing, Asks::Abort(V1, CURRENT), As(CURRENT), PrepareAbort, 1),
     (
         Ongoing,
-        Asks::Commit(V1, BEFORE),
+        ClientRequest::Again(CURRENT),
+        Code(ConcurrentTransactions),
+        PrepareAbort,
+        1,
+    ),
+    (
+        Ongoing,
+        ClientRequest::Again(BEFORE),
+        Code(ProducerFenced),
+        Ongoing,
+        0,
+    ),
+    (Ongoing, ClientRequest::Add(CURRENT), Code(NoError), Ongoing, 0),
+    (
+        Ongoing,
+        ClientRequest::AddMore(CURRENT),
+        Code(NoError),
+        Ongoing,
+        1,
+    ),
+    (
+        Ongoing,
+        ClientRequest::AddMore(BEFORE),
         Code(ProducerFenced),
         Ongoing,
         0,
     ),
     (
         Ongoing,
-        Asks::Commit(V1, FOREIGN),
+        ClientRequest::Commit(V1, CURRENT),
+        As(CURRENT),
+        PrepareCommit,
+        1,
+    ),
+    (
+        Ongoing,
+        ClientRequest::Abort(V1, CURRENT),
+        As(CURRENT),
+        PrepareAbort,
+        1,
+    ),
+    (
+        Ongoing,
+        ClientRequest::Commit(V1, BEFORE),
+        Code(ProducerFenced),
+        Ongoing,
+        0,
+    ),
+    (
+        Ongoing,
+        ClientRequest::Commit(V1, FOREIGN),
         Code(InvalidProducerIdMapping),
         Ongoing,
         0,
     ),
-    (Ongoing, Asks::Commit(V2, CURRENT), As(LATER), PrepareCommit, 1),
-    (Ongoing, Asks::Abort(V2, CURRENT), As(LATER), PrepareAbort, 1),
+    (
+        Ongoing,
+        ClientRequest::Commit(V2, CURRENT),
+        As(LATER),
+        PrepareCommit,
+        1,
+    ),
+    (
+        Ongoing,
+        ClientRequest::Abort(V2, CURRENT),
+        As(LATER),
+        PrepareAbort,
+        1,
+    ),
     // A late request does not end the next transaction.
     (
         Ongoing,
-        Asks::Commit(V2, BEFORE),
+        ClientRequest::Commit(V2, BEFORE),
         Code(ProducerFenced),
         Ongoing,
         0,
     ),
     (
         Ongoing,
-        Asks::Commit(V2, FOREIGN),
+        ClientRequest::Commit(V2, FOREIGN),
         Code(InvalidProducerIdMapping),
         Ongoing,
         0,
     ),
     (
         PrepareCommit,
-        Asks::Anew,
+        ClientRequest::Anew,
         Code(ConcurrentTransactions),
         PrepareCommit,
         0,
     ),
     (
         PrepareCommit,
-        Asks::Again(OLDER),
+        ClientRequest::Again(OLDER),
         Code(ConcurrentTransactions),
         PrepareCommit,
         0,
     ),
     (
         PrepareCommit,
-        Asks::Add(LATER),
+        ClientRequest::Add(LATER),
         Code(ConcurrentTransactions),
         PrepareCommit,
         0,
     ),
     (
         PrepareCommit,
-        Asks::Commit(V1, CURRENT),
+        ClientRequest::Commit(V1, CURRENT),
         Code(ConcurrentTransactions),
         PrepareCommit,
         0,
     ),
     (
         PrepareCommit,
-        Asks::Commit(V1, BEFORE),
+        ClientRequest::Commit(V1, BEFORE),
         Code(ProducerFenced),
         PrepareCommit,
         0,
     ),
     (
         PrepareCommit,
-        Asks::Commit(V2, BEFORE),
+        ClientRequest::Commit(V2, BEFORE),
         Code(ConcurrentTransactions),
         PrepareCommit,
         0,
     ),
     (
         PrepareAbort,
-        Asks::Anew,
+        ClientRequest::Anew,
         Code(ConcurrentTransactions),
         PrepareAbort,
         0,
     ),
     (
         PrepareAbort,
-        Asks::Add(FOREIGN),
+        ClientRequest::Add(FOREIGN),
         Code(ConcurrentTransactions),
         PrepareAbort,
         0,
     ),
     (
         PrepareAbort,
-        Asks::Abort(V1, CURRENT),
+        ClientRequest::Abort(V1, CURRENT),
         Code(ConcurrentTransactions),
         PrepareAbort,
         0,
     ),
     (
         PrepareAbort,
-        Asks::Abort(V2, OLDER),
+        ClientRequest::Abort(V2, OLDER),
         Code(ConcurrentTransactions),
         PrepareAbort,
         0,
     ),
-    (CompleteCommit, Asks::Anew, As(LATER), Empty, 1),
-    (CompleteCommit, Asks::Again(CURRENT), As(LATER), Empty, 1),
-    (CompleteCommit, Asks::Again(BEFORE), As(CURRENT), Empty, 1),
-    (CompleteCommit, Asks::Add(CURRENT), Code(NoError), Ongoing, 1),
+    (CompleteCommit, ClientRequest::Anew, As(LATER), Empty, 1),
+    (CompleteCommit, ClientRequest::Again(CURRENT), As(LATER), Empty, 1),
     (
         CompleteCommit,
-        Asks::Commit(V1, CURRENT),
+        ClientRequest::Again(BEFORE),
+        As(CURRENT),
+        Empty,
+        1,
+    ),
+    (
+        CompleteCommit,
+        ClientRequest::Add(CURRENT),
+        Code(NoError),
+        Ongoing,
+        1,
+    ),
+    (
+        CompleteCommit,
+        ClientRequest::Commit(V1, CURRENT),
         As(CURRENT),
         CompleteCommit,
         0,
     ),
     (
         CompleteCommit,
-        Asks::Abort(V1, CURRENT),
+        ClientRequest::Abort(V1, CURRENT),
         Code(InvalidTxnState),
         CompleteCommit,
         0,
     ),
     (
         CompleteCommit,
-        Asks::Commit(V2, BEFORE),
+        ClientRequest::Commit(V2, BEFORE),
         As(CURRENT),
         CompleteCommit,
         0,
     ),
     (
         CompleteCommit,
-        Asks::Commit(V2, CURRENT),
+        ClientRequest::Commit(V2, CURRENT),
         Code(InvalidTxnState),
         CompleteCommit,
         0,
     ),
     (
         CompleteCommit,
-        Asks::Abort(V2, BEFORE),
+        ClientRequest::Abort(V2, BEFORE),
         Code(InvalidTxnState),
         CompleteCommit,
         0,
     ),
     (
         CompleteCommit,
-        Asks::Abort(V2, CURRENT),
+        ClientRequest::Abort(V2, CURRENT),
         As(LATER),
         CompleteAbort,
         2,
     ),
     (
         CompleteCommit,
-        Asks::Commit(V2, OLDER),
+        ClientRequest::Commit(V2, OLDER),
         Code(ProducerFenced),
         CompleteCommit,
         0,
     ),
-    (CompleteAbort, Asks::Anew, As(LATER), Empty, 1),
-    (CompleteAbort, Asks::Add(CURRENT), Code(NoError), Ongoing, 1),
+    (CompleteAbort, ClientRequest::Anew, As(LATER), Empty, 1),
     (
         CompleteAbort,
-        Asks::Commit(V1, CURRENT),
+        ClientRequest::Add(CURRENT),
+        Code(NoError),
+        Ongoing,
+        1,
+    ),
+    (
+        CompleteAbort,
+        ClientRequest::Commit(V1, CURRENT),
         Code(InvalidTxnState),
         CompleteAbort,
         0,
     ),
     (
         CompleteAbort,
-        Asks::Abort(V1, CURRENT),
+        ClientRequest::Abort(V1, CURRENT),
         As(CURRENT),
         CompleteAbort,
         0,
     ),
     (
         CompleteAbort,
-        Asks::Commit(V2, BEFORE),
+        ClientRequest::Commit(V2, BEFORE),
         Code(ProducerFenced),
         CompleteAbort,
         0,
     ),
     (
         CompleteAbort,
-        Asks::Commit(V2, CURRENT),
+        ClientRequest::Commit(V2, CURRENT),
         Code(InvalidTxnState),
         CompleteAbort,
         0,
     ),
     (
         CompleteAbort,
-        Asks::Abort(V2, BEFORE),
+        ClientRequest::Abort(V2, BEFORE),
         As(CURRENT),
         CompleteAbort,
         0,
     ),
     (
         CompleteAbort,
-        Asks::Abort(V2, CURRENT),
+        ClientRequest::Abort(V2, CURRENT),
         As(LATER),
         CompleteAbort,
         2,
@@ -304,7 +406,7 @@ fn known(status: Status) -> Transaction {
     known
 }
 
-fn says(bench: &mut Bench, asks: Asks) -> Says {
+fn says(bench: &mut Bench, asks: ClientRequest) -> ExpectedResponse {
     match bench.ask(asks.request()) {
         Ok(TransactionReply::Producer(Producer { id, epoch })) => As((id.0, epoch.0)),
         Ok(_) => Code(NoError),
@@ -334,11 +436,11 @@ fn an_id_that_is_not_known_begins_with_a_fresh_producer() {
         assert_eq!((bench.status(), bench.log.len()), (Empty, 1));
     }
     for asks in [
-        Asks::Add(CURRENT),
-        Asks::Commit(V1, CURRENT),
-        Asks::Abort(V1, CURRENT),
-        Asks::Commit(V2, CURRENT),
-        Asks::Abort(V2, CURRENT),
+        ClientRequest::Add(CURRENT),
+        ClientRequest::Commit(V1, CURRENT),
+        ClientRequest::Abort(V1, CURRENT),
+        ClientRequest::Commit(V2, CURRENT),
+        ClientRequest::Abort(V2, CURRENT),
     ] {
         let mut bench = Bench::new();
         assert_eq!(says(&mut bench, asks), Code(InvalidProducerIdMapping), "{asks:?}");

@@ -28,9 +28,9 @@ fn what_takes_too_long_is_aborted_by_the_finalized_protocol() {
         assert_eq!(bench.shard.census().oldest_open_ms, bench.describe().started_ms);
         bench.pass(10_000);
         assert_eq!(bench.status(), Status::PrepareAbort);
-        let order = &bench.orders[0];
-        assert_eq!((order.producer, order.marker.end), (producer(77, 1), Abort));
-        assert_eq!(order.version, level.version());
+        let command = &bench.commands[0];
+        assert_eq!((command.producer, command.marker.end), (producer(77, 1), Abort));
+        assert_eq!(command.version, level.version());
         bench.settle();
         assert_eq!(
             (bench.status(), bench.shard.census().oldest_open_ms),

@@ -58,7 +58,7 @@ impl MemberState {
 /// that acknowledges its revocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CurrentAssignment {
-    /// The member epoch. It is [`GroupEpoch::AWAY`] for a static member that has left temporarily.
+    /// The member epoch. It is [`GroupEpoch::STATIC_LEAVING`] for a static member that has left temporarily.
     pub epoch: GroupEpoch,
     /// The previous member epoch, which is kept because the response with the new epoch may have been lost.
     pub previous_epoch: GroupEpoch,
@@ -94,7 +94,7 @@ impl CurrentAssignment {
 
     pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
         let epoch = GroupEpoch(reader.i32()?);
-        if epoch < GroupEpoch::JOINING && epoch != GroupEpoch::AWAY {
+        if epoch < GroupEpoch::JOINING && epoch != GroupEpoch::STATIC_LEAVING {
             return Err(RecordError::Epoch(epoch.0));
         }
         let previous_epoch = GroupEpoch(reader.i32()?);

@@ -301,7 +301,10 @@ fn impossible_numbers_are_refused() {
     let Change::Consumer(_, ConsumerChange::Current(_, Some(away))) = away else {
         panic!("{away:?}");
     };
-    assert_eq!((away.epoch, away.state), (GroupEpoch::AWAY, MemberState::Unknown));
+    assert_eq!(
+        (away.epoch, away.state),
+        (GroupEpoch::STATIC_LEAVING, MemberState::Unknown)
+    );
     let negative = bytes![b"\0\0\x02", TOPIC_BYTES, b"\x02\xff\xff\xff\xff\0", b"\0"];
     assert_eq!(
         Change::decode(b"\0\x07\0\x01g\0\x02m1", Some(&negative)),

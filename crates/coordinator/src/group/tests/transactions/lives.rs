@@ -7,8 +7,8 @@ use kafka_protocol::messages::{
 use protocol::{ErrorCode, ProducerId, batch::TransactionEnd};
 
 use super::{
-    Broken, Without,
-    desk::{Desk, Entry, Markers, commit_in_transaction},
+    DisabledRule, Violation,
+    fixture::{Entry, Markers, TransactionalFixture, commit_in_transaction},
 };
 use crate::{
     group::{
@@ -23,35 +23,39 @@ const GROUPS: [&str; 3] = ["g", "h", "i"];
 const TOPICS: [&str; 2] = ["t", "u"];
 const PRODUCERS: usize = 4;
 
-pub(super) fn live(seed: u64, without: Option<Without>) -> Result<(), Broken> {
+pub(super) fn live(seed: u64, without: Option<DisabledRule>) -> Result<(), Violation> {
     let mut random = Random(seed);
-    let mut desk = Desk::with(GroupConfig {
+    let mut fixture = TransactionalFixture::with(GroupConfig {
         offsets_retention_ms: 30_000,
         offsets_retention_check_interval_ms: 5_000,
         ..GroupConfig::default()
     });
     for _ in 0..80 {
-        step(&mut desk, &mut random, without)?;
-        check(&mut desk)?;
+        step(&mut fixture, &mut random, without)?;
+        check(&mut fixture)?;
     }
     // End every transaction, so that no offsets are pending.
     for producer in 0..PRODUCERS {
-        end(&mut desk, producer, TransactionEnd::Abort, without);
+        end(&mut fixture, producer, TransactionEnd::Abort, without);
     }
-    check(&mut desk)
+    check(&mut fixture)
 }
 
-fn step(desk: &mut Desk, random: &mut Random, without: Option<Without>) -> Result<(), Broken> {
+fn step(
+    fixture: &mut TransactionalFixture,
+    random: &mut Random,
+    without: Option<DisabledRule>,
+) -> Result<(), Violation> {
     let (group, topic) = (GROUPS[random.below(3)], TOPICS[random.below(2)]);
-    let offset = desk.log.len() as i64 + 100;
+    let offset = fixture.log.len() as i64 + 100;
     match random.below(24) {
         0..5 => {
             let body = commit("", -1, topic, offset).with_group_id(text(group).into());
-            desk.ask(8, GroupRequest::CommitOffsets(body));
+            fixture.ask(8, GroupRequest::CommitOffsets(body));
         }
         5..13 => {
             let producer = ProducerId(random.below(PRODUCERS) as i64);
-            let code = desk.commit_as(producer, commit_in_transaction(group, topic, offset));
+            let code = fixture.commit_as(producer, commit_in_transaction(group, topic, offset));
             assert_eq!(code, ErrorCode::None);
         }
         13..18 => {
@@ -60,7 +64,7 @@ fn step(desk: &mut Desk, random: &mut Random, without: Option<Without>) -> Resul
             } else {
                 TransactionEnd::Commit
             };
-            end(desk, random.below(PRODUCERS), how, without);
+            end(fixture, random.below(PRODUCERS), how, without);
         }
         18 => {
             let topic = OffsetDeleteRequestTopic::default()
@@ -69,66 +73,79 @@ fn step(desk: &mut Desk, random: &mut Random, without: Option<Without>) -> Resul
             let body = OffsetDeleteRequest::default()
                 .with_group_id(text(group).into())
                 .with_topics(vec![topic]);
-            desk.ask(0, GroupRequest::DeleteOffsets(body));
+            fixture.ask(0, GroupRequest::DeleteOffsets(body));
         }
         19 => {
-            desk.ask(2, GroupRequest::Delete(text(group).into()));
+            fixture.ask(2, GroupRequest::Delete(text(group).into()));
         }
-        20 => desk.topic_deleted(topic),
-        21..23 => pass(desk, 1 + random.below(20_000) as u64)?,
-        _ => return fail_over(desk, random, without),
+        20 => fixture.topic_deleted(topic),
+        21..23 => pass(fixture, 1 + random.below(20_000) as u64)?,
+        _ => return fail_over(fixture, random, without),
     }
     Ok(())
 }
 
-fn end(desk: &mut Desk, producer: usize, end: TransactionEnd, without: Option<Without>) {
+fn end(
+    fixture: &mut TransactionalFixture,
+    producer: usize,
+    end: TransactionEnd,
+    without: Option<DisabledRule>,
+) {
     let producer = ProducerId(producer as i64);
-    if without == Some(Without::MarkersForEmptyGroups) {
+    if without == Some(DisabledRule::MarkersForEmptyGroups) {
         // All of them are.
-        desk.log.insert(desk.end(), Entry::Marker { producer, end });
+        fixture.log.insert(fixture.end(), Entry::Marker { producer, end });
     } else {
-        desk.mark(producer, end);
+        fixture.mark(producer, end);
     }
 }
 
 /// Advances the clock, and checks that no offset expires in a partition with a pending offset.
-fn pass(desk: &mut Desk, ms: u64) -> Result<(), Broken> {
-    let before = desk.end();
-    desk.pass(ms);
-    let expired: Vec<OffsetKey> = desk
+fn pass(fixture: &mut TransactionalFixture, ms: u64) -> Result<(), Violation> {
+    let before = fixture.end();
+    fixture.pass(ms);
+    let expired: Vec<OffsetKey> = fixture
         .log
         .range(before..)
         .filter_map(|(_, entry)| offset_key(entry))
         .collect();
     let mut expected = expired
         .iter()
-        .map(|key| said(desk, &key.group, &key.topic, before));
+        .map(|key| said(fixture, &key.group, &key.topic, before));
     if expected.any(|said| said.is_undecided) {
-        return Err(Broken::ExpiredTooEarly);
+        return Err(Violation::ExpiredTooEarly);
     }
     Ok(())
 }
 
-fn fail_over(desk: &mut Desk, random: &mut Random, without: Option<Without>) -> Result<(), Broken> {
-    let markers = if without == Some(Without::MarkersInLoad) {
+fn fail_over(
+    fixture: &mut TransactionalFixture,
+    random: &mut Random,
+    without: Option<DisabledRule>,
+) -> Result<(), Violation> {
+    let markers = if without == Some(DisabledRule::MarkersInLoad) {
         Markers::Skipped
     } else {
         Markers::Read
     };
-    let before = desk.shard.snapshot();
-    let clean = random.below(desk.log.len() + 1) as i64;
-    for log in [desk.log.clone(), desk.compacted(clean), desk.compacted(i64::MAX)] {
-        if desk.load(&log, markers).snapshot() != before {
-            return Err(Broken::ReplayDiffers);
+    let before = fixture.shard.snapshot();
+    let clean = random.below(fixture.log.len() + 1) as i64;
+    for log in [
+        fixture.log.clone(),
+        fixture.compacted(clean),
+        fixture.compacted(i64::MAX),
+    ] {
+        if fixture.load(&log, markers).snapshot() != before {
+            return Err(Violation::ReplayDiffers);
         }
     }
-    desk.fail_over(markers);
+    fixture.fail_over(markers);
     Ok(())
 }
 
 /// The expected state of partition 0 of a topic, derived from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Said {
+struct ExpectedOffset {
     offset: i64,
     is_undecided: bool,
 }
@@ -144,12 +161,17 @@ fn offset_key(entry: &Entry) -> Option<OffsetKey> {
 }
 
 /// Finds the last effective record after the last tombstone and before `end`.
-fn said(desk: &Desk, group: &crate::group::GroupId, topic: &str, end: i64) -> Said {
-    let mut said = Said {
+fn said(
+    fixture: &TransactionalFixture,
+    group: &crate::group::GroupId,
+    topic: &str,
+    end: i64,
+) -> ExpectedOffset {
+    let mut said = ExpectedOffset {
         offset: -1,
         is_undecided: false,
     };
-    for (&at, entry) in desk.log.range(..end).rev() {
+    for (&at, entry) in fixture.log.range(..end).rev() {
         let is_it = |key: &OffsetKey| key.group == *group && &*key.topic == topic;
         let (Some(_), Entry::Record { record, .. }) = (offset_key(entry).filter(is_it), entry) else {
             continue;
@@ -157,7 +179,7 @@ fn said(desk: &Desk, group: &crate::group::GroupId, topic: &str, end: i64) -> Sa
         let Ok(Change::Offset(_, Some(value))) = Change::decode(&record.key, record.value.as_deref()) else {
             break;
         };
-        match desk.counts(at) {
+        match fixture.counts(at) {
             None => said.is_undecided = true,
             Some(TransactionEnd::Commit) if said.offset < 0 => said.offset = value.offset.0,
             Some(_) => {}
@@ -167,24 +189,24 @@ fn said(desk: &Desk, group: &crate::group::GroupId, topic: &str, end: i64) -> Sa
 }
 
 /// Checks that OffsetFetch responses match the log.
-fn check(desk: &mut Desk) -> Result<(), Broken> {
+fn check(fixture: &mut TransactionalFixture) -> Result<(), Violation> {
     for group in GROUPS {
         for topic in TOPICS {
-            let said = said(desk, &group.into(), topic, desk.end());
-            let told = |desk: &mut Desk, stable: bool| {
-                let GroupReply::FetchOffsets(reply) = desk.ask(8, fetch_of(group, Some(topic), stable))
+            let said = said(fixture, &group.into(), topic, fixture.end());
+            let told = |fixture: &mut TransactionalFixture, stable: bool| {
+                let GroupReply::FetchOffsets(reply) = fixture.ask(8, fetch_of(group, Some(topic), stable))
                 else {
                     panic!("another reply");
                 };
                 let partition = &reply.topics[0].partitions[0];
                 (partition.committed_offset, partition.error_code)
             };
-            if told(desk, false) != (said.offset, 0) {
-                return Err(Broken::WrongOffset);
+            if told(fixture, false) != (said.offset, 0) {
+                return Err(Violation::WrongOffset);
             }
             let undecided = (-1, ErrorCode::UnstableOffsetCommit.code());
-            if (told(desk, true) == undecided) != said.is_undecided {
-                return Err(Broken::WronglyUndecided);
+            if (told(fixture, true) == undecided) != said.is_undecided {
+                return Err(Violation::WronglyUndecided);
             }
         }
     }

@@ -1,17 +1,17 @@
 //! Tests for transactional offset commits.
 //!
 //! [`lives`] runs random commits and compares the offsets with the log. [`pipeline`] runs consume-transform-produce
-//! workers and kills them at random. [`Broken`] lists the invariants, and [`Without`] disables a rule to show that the
+//! workers and kills them at random. [`Violation`] lists the invariants, and [`DisabledRule`] disables a rule to show that the
 //! tests detect its absence. A seed determines each run. If a run fails, add its seed with a note on what it found.
 
-mod desk;
+mod fixture;
 mod lives;
 mod pipeline;
 mod rules;
 
 /// A violated invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Broken {
+enum Violation {
     /// Replaying the log, compacted or not, gives a different state than the writer has.
     ReplayDiffers,
     /// A fetched offset is not the one in the last effective record.
@@ -28,7 +28,7 @@ enum Broken {
 
 /// A rule to disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Without {
+enum DisabledRule {
     /// A load reads markers.
     MarkersInLoad,
     /// A marker also applies to the offsets of groups without members.
@@ -56,16 +56,16 @@ fn what_is_consumed_once_is_produced_once() {
 /// `--nocapture` prints the seeds that detect each missing rule. They change whenever the models change.
 #[test]
 fn each_rule_is_missed() {
-    type Life = fn(u64, Option<Without>) -> Result<(), Broken>;
-    let rules: [(Life, Without, Broken); 4] = [
-        (lives::live, Without::MarkersInLoad, Broken::ReplayDiffers),
+    type ModelRun = fn(u64, Option<DisabledRule>) -> Result<(), Violation>;
+    let rules: [(ModelRun, DisabledRule, Violation); 4] = [
+        (lives::live, DisabledRule::MarkersInLoad, Violation::ReplayDiffers),
         (
             lives::live,
-            Without::MarkersForEmptyGroups,
-            Broken::WronglyUndecided,
+            DisabledRule::MarkersForEmptyGroups,
+            Violation::WronglyUndecided,
         ),
-        (pipeline::run, Without::StableOffsets, Broken::Twice),
-        (pipeline::run, Without::Members, Broken::Twice),
+        (pipeline::run, DisabledRule::StableOffsets, Violation::Twice),
+        (pipeline::run, DisabledRule::Members, Violation::Twice),
     ];
     for (life, without, broken) in rules {
         let notices = |seed: &u64| life(*seed, Some(without)) == Err(broken);

@@ -7,8 +7,8 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::{ErrorCode, ProducerId, batch::TransactionEnd};
 
 use super::{
-    Broken, Without,
-    desk::{Desk, Markers, commit_in_transaction},
+    DisabledRule, Violation,
+    fixture::{Markers, TransactionalFixture, commit_in_transaction},
 };
 use crate::{
     group::{
@@ -49,9 +49,9 @@ struct Worker {
 }
 
 struct Pipeline {
-    desk: Desk,
+    fixture: TransactionalFixture,
     random: Random,
-    without: Option<Without>,
+    without: Option<DisabledRule>,
     workers: Vec<Worker>,
     producers: i64,
     /// Markers in flight to the group's partition.
@@ -60,9 +60,9 @@ struct Pipeline {
     produced: BTreeMap<i64, usize>,
 }
 
-pub(super) fn run(seed: u64, without: Option<Without>) -> Result<(), Broken> {
+pub(super) fn run(seed: u64, without: Option<DisabledRule>) -> Result<(), Violation> {
     let mut pipeline = Pipeline {
-        desk: Desk::with(GroupConfig::default()),
+        fixture: TransactionalFixture::with(GroupConfig::default()),
         random: Random(seed),
         without,
         workers: Vec::new(),
@@ -98,10 +98,10 @@ impl Pipeline {
             0..12 => self.act(at),
             12..16 => self.deliver(),
             16 => self.kill(at),
-            17 => self.desk.fail_over(Markers::Read),
+            17 => self.fixture.fail_over(Markers::Read),
             _ => {
                 let ms = 1 + self.random.below(8_000) as u64;
-                self.desk.pass(ms);
+                self.fixture.pass(ms);
             }
         }
     }
@@ -113,7 +113,7 @@ impl Pipeline {
         }
         let at = self.random.below(self.markers.len());
         let (producer, end) = self.markers.remove(at);
-        self.desk.mark(producer, end);
+        self.fixture.mark(producer, end);
         for worker in &mut self.workers {
             if let Phase::Ending(position) = worker.phase
                 && worker.producer == producer
@@ -154,9 +154,9 @@ impl Pipeline {
                     body: join(&worker.member, &["range"]),
                     fresh_member_id: uuid::Uuid::from_u128(worker.producer.0 as u128),
                 };
-                Phase::Joining(self.desk.send(3, request))
+                Phase::Joining(self.fixture.send(3, request))
             }
-            Phase::Joining(token) | Phase::Syncing(token) => match self.desk.answer(token).cloned() {
+            Phase::Joining(token) | Phase::Syncing(token) => match self.fixture.answer(token).cloned() {
                 None => worker.phase,
                 Some(reply) if error_of(&reply) != ErrorCode::None => {
                     return self.start_over(at, error_of(&reply));
@@ -175,7 +175,7 @@ impl Pipeline {
                     self.workers[at].member = joined.member_id.to_string();
                     self.workers[at].generation = joined.generation_id;
                     let body = sync(&joined.member_id, joined.generation_id, &shares);
-                    Phase::Syncing(self.desk.send(5, GroupRequest::Sync(body)))
+                    Phase::Syncing(self.fixture.send(5, GroupRequest::Sync(body)))
                 }
                 Some(GroupReply::Sync(synced)) if synced.assignment == PARTITION => Phase::Assigned,
                 // It has nothing to do before the next rebalance.
@@ -207,13 +207,13 @@ impl Pipeline {
 
     fn beat(&mut self, worker: &Worker) -> ErrorCode {
         let body = heartbeat(&worker.member, worker.generation);
-        error_of(&self.desk.ask(4, GroupRequest::Heartbeat(body)))
+        error_of(&self.fixture.ask(4, GroupRequest::Heartbeat(body)))
     }
 
     /// Fetches the position to resume from. `None` means that it is unstable and must be fetched again.
     fn position(&mut self) -> Option<i64> {
-        let stable = self.without != Some(Without::StableOffsets);
-        let GroupReply::FetchOffsets(reply) = self.desk.ask(8, fetch_of("g", Some("t"), stable)) else {
+        let stable = self.without != Some(DisabledRule::StableOffsets);
+        let GroupReply::FetchOffsets(reply) = self.fixture.ask(8, fetch_of("g", Some("t"), stable)) else {
             panic!("another reply");
         };
         let partition = &reply.topics[0].partitions[0];
@@ -222,17 +222,17 @@ impl Pipeline {
 
     fn commit(&mut self, worker: &Worker, offset: i64) -> ErrorCode {
         let mut body = commit_in_transaction("g", "t", offset);
-        if self.without != Some(Without::Members) {
+        if self.without != Some(DisabledRule::Members) {
             body = body
                 .with_member_id(text(&worker.member))
                 .with_generation_id(worker.generation);
         }
-        self.desk.commit_as(worker.producer, body)
+        self.fixture.commit_as(worker.producer, body)
     }
 
-    fn check(&self) -> Result<(), Broken> {
+    fn check(&self) -> Result<(), Violation> {
         if self.produced.values().any(|&times| times > 1) {
-            return Err(Broken::Twice);
+            return Err(Violation::Twice);
         }
         if self
             .produced
@@ -240,7 +240,7 @@ impl Pipeline {
             .zip(0..)
             .any(|(&position, next)| position != next)
         {
-            return Err(Broken::Lost);
+            return Err(Violation::Lost);
         }
         Ok(())
     }

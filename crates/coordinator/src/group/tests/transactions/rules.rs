@@ -3,7 +3,7 @@
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 use protocol::{ErrorCode, ProducerId, batch::TransactionEnd};
 
-use super::desk::{Desk, commit_in_transaction};
+use super::fixture::{TransactionalFixture, commit_in_transaction};
 use crate::group::{
     GroupConfig, GroupReply, GroupRequest,
     tests::{
@@ -14,19 +14,19 @@ use crate::group::{
 
 const PRODUCER: ProducerId = ProducerId(7);
 
-fn desk() -> Desk {
-    Desk::with(GroupConfig::default())
+fn fixture() -> TransactionalFixture {
+    TransactionalFixture::with(GroupConfig::default())
 }
 
 /// The group's only member, a static one, which has joined its first generation.
-fn member(desk: &mut Desk) -> String {
+fn member(fixture: &mut TransactionalFixture) -> String {
     let request = GroupRequest::Join {
         body: join("", &["range"]).with_group_instance_id(Some(text("i"))),
         fresh_member_id: uuid::Uuid::from_u128(1),
     };
-    let token = desk.send(5, request);
-    desk.pass(3_000);
-    match desk.answer(token) {
+    let token = fixture.send(5, request);
+    fixture.pass(3_000);
+    match fixture.answer(token) {
         Some(GroupReply::Join(joined)) if joined.error_code == 0 => joined.member_id.to_string(),
         other => panic!("{other:?}"),
     }
@@ -42,11 +42,14 @@ fn body(member: &str, generation: i32, instance_id: Option<&str>) -> TxnOffsetCo
 /// KIP-447. A request without member information may always commit.
 #[test]
 fn a_classic_group_knows_its_members() {
-    let mut desk = desk();
-    let commits = |desk: &mut Desk, body| desk.commit_as(PRODUCER, body);
-    assert_eq!(commits(&mut desk, body("", -1, None)), ErrorCode::None);
-    assert_eq!(commits(&mut desk, body("m", 1, None)), ErrorCode::UnknownMemberId);
-    let id = member(&mut desk);
+    let mut fixture = fixture();
+    let commits = |fixture: &mut TransactionalFixture, body| fixture.commit_as(PRODUCER, body);
+    assert_eq!(commits(&mut fixture, body("", -1, None)), ErrorCode::None);
+    assert_eq!(
+        commits(&mut fixture, body("m", 1, None)),
+        ErrorCode::UnknownMemberId
+    );
+    let id = member(&mut fixture);
     let id = id.as_str();
     let cases = [
         (body("", -1, None), ErrorCode::None),
@@ -61,11 +64,11 @@ fn a_classic_group_knows_its_members() {
     // Once in CompletingRebalance and once in Stable.
     for _ in 0..2 {
         for (body, code) in &cases {
-            assert_eq!(commits(&mut desk, body.clone()), *code, "{body:?}");
+            assert_eq!(commits(&mut fixture, body.clone()), *code, "{body:?}");
         }
-        desk.ask(5, GroupRequest::Sync(sync(id, 1, &[(id, "0")])));
+        fixture.ask(5, GroupRequest::Sync(sync(id, 1, &[(id, "0")])));
         assert_eq!(
-            error_of(&desk.ask(4, GroupRequest::Heartbeat(heartbeat(id, 1)))),
+            error_of(&fixture.ask(4, GroupRequest::Heartbeat(heartbeat(id, 1)))),
             ErrorCode::None
         );
     }
@@ -73,25 +76,25 @@ fn a_classic_group_knows_its_members() {
 
 #[test]
 fn a_group_that_is_not_there_has_no_generation() {
-    let mut desk = desk();
+    let mut fixture = fixture();
     assert_eq!(
-        desk.commit_as(PRODUCER, body("m", 1, None)),
+        fixture.commit_as(PRODUCER, body("m", 1, None)),
         ErrorCode::IllegalGeneration
     );
-    assert_eq!(desk.commit_as(PRODUCER, body("m", -1, None)), ErrorCode::None);
+    assert_eq!(fixture.commit_as(PRODUCER, body("m", -1, None)), ErrorCode::None);
     let nameless = commit_in_transaction("", "t", 5);
-    assert_eq!(desk.commit_as(PRODUCER, nameless), ErrorCode::InvalidGroupId);
+    assert_eq!(fixture.commit_as(PRODUCER, nameless), ErrorCode::InvalidGroupId);
 }
 
 /// KIP-848.
 #[test]
 fn a_consumer_group_knows_its_members_by_their_epochs() {
-    let mut desk = desk();
+    let mut fixture = fixture();
     let joins = GroupRequest::ConsumerHeartbeat {
         body: joins("m", &["t"]),
         fresh_member_id: uuid::Uuid::from_u128(1),
     };
-    let GroupReply::ConsumerHeartbeat(joined) = desk.ask(1, joins) else {
+    let GroupReply::ConsumerHeartbeat(joined) = fixture.ask(1, joins) else {
         panic!("another reply");
     };
     assert_eq!(joined.error_code, 0, "{joined:?}");
@@ -103,13 +106,13 @@ fn a_consumer_group_knows_its_members_by_their_epochs() {
         (body("m", epoch + 1, None), ErrorCode::IllegalGeneration),
         (body("n", epoch, None), ErrorCode::UnknownMemberId),
     ] {
-        assert_eq!(desk.commit_as(PRODUCER, body.clone()), code, "{body:?}");
+        assert_eq!(fixture.commit_as(PRODUCER, body.clone()), code, "{body:?}");
     }
 }
 
 #[test]
 fn each_partition_is_judged_by_itself_and_nothing_counts_before_the_end() {
-    let mut desk = Desk::with(GroupConfig {
+    let mut fixture = TransactionalFixture::with(GroupConfig {
         offset_metadata_max_bytes: 3,
         ..GroupConfig::default()
     });
@@ -118,35 +121,38 @@ fn each_partition_is_judged_by_itself_and_nothing_counts_before_the_end() {
     other.partition_index = 1;
     other.committed_metadata = Some(text("long"));
     body.topics[0].partitions.insert(0, other);
-    assert_eq!(desk.commit_as(PRODUCER, body), ErrorCode::OffsetMetadataTooLarge);
-    assert_eq!(desk.log.len(), 1);
-    let all = |desk: &mut Desk, stable| match desk.ask(8, fetch_of("g", None, stable)) {
+    assert_eq!(
+        fixture.commit_as(PRODUCER, body),
+        ErrorCode::OffsetMetadataTooLarge
+    );
+    assert_eq!(fixture.log.len(), 1);
+    let all = |fixture: &mut TransactionalFixture, stable| match fixture.ask(8, fetch_of("g", None, stable)) {
         GroupReply::FetchOffsets(reply) => reply.topics,
         other => panic!("{other:?}"),
     };
-    assert_eq!(all(&mut desk, true), []);
-    desk.ask(8, GroupRequest::CommitOffsets(commit("", -1, "t", 3)));
-    let code_and_offset = |desk: &mut Desk, stable| {
-        let partition = &all(desk, stable)[0].partitions[0];
+    assert_eq!(all(&mut fixture, true), []);
+    fixture.ask(8, GroupRequest::CommitOffsets(commit("", -1, "t", 3)));
+    let code_and_offset = |fixture: &mut TransactionalFixture, stable| {
+        let partition = &all(fixture, stable)[0].partitions[0];
         (partition.error_code, partition.committed_offset)
     };
     let unstable = ErrorCode::UnstableOffsetCommit.code();
-    assert_eq!(code_and_offset(&mut desk, true), (unstable, -1));
-    assert_eq!(code_and_offset(&mut desk, false), (0, 3));
-    desk.mark(PRODUCER, TransactionEnd::Commit);
+    assert_eq!(code_and_offset(&mut fixture, true), (unstable, -1));
+    assert_eq!(code_and_offset(&mut fixture, false), (0, 3));
+    fixture.mark(PRODUCER, TransactionEnd::Commit);
     // The non-transactional record is the later one.
-    assert_eq!(code_and_offset(&mut desk, true), (0, 3));
+    assert_eq!(code_and_offset(&mut fixture, true), (0, 3));
 }
 
 #[test]
 fn a_commit_that_no_batch_holds_is_refused() {
-    let mut desk = Desk::with(GroupConfig {
+    let mut fixture = TransactionalFixture::with(GroupConfig {
         max_records_bytes: 60,
         ..GroupConfig::default()
     });
     assert_eq!(
-        desk.commit_as(PRODUCER, body("", -1, None)),
+        fixture.commit_as(PRODUCER, body("", -1, None)),
         ErrorCode::InvalidCommitOffsetSize
     );
-    assert!(desk.log.is_empty());
+    assert!(fixture.log.is_empty());
 }

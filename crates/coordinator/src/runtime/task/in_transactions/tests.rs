@@ -27,7 +27,7 @@ use super::super::tests::with_jobs;
 use super::*;
 use crate::group::{Caller, GroupReply, GroupRequest, GroupShard, Snapshot, VisibleTopics};
 use crate::group_runtime::{GroupCall, GroupContext};
-use crate::runtime::clock::{Clock, tests::Unset};
+use crate::runtime::clock::{Clock, tests::UnknownWallClock};
 use crate::runtime::loader::tests::support::Broker;
 use crate::runtime::loader::{self, tests::sole_leader_with};
 use crate::runtime::shards::{ShardHandle, Shards};
@@ -226,7 +226,7 @@ impl Bench {
     async fn snapshots(&self) -> [Snapshot; 2] {
         let served = self.shards.look_at_all(GroupShard::snapshot).await.remove(0);
         let (moved, context) = (Notify::new(), GroupContext::default());
-        let clock = Clock::start(Arc::new(Unset));
+        let clock = Clock::start(Arc::new(UnknownWallClock));
         let loaded = loader::load::<GroupShard>(&self.partition, LeaderEpoch(0), &moved, &context, &clock);
         let loaded = loaded.await.expect("loads");
         assert_eq!(loaded.skipped, 0);

@@ -14,7 +14,7 @@ pub(super) const PARTITIONS: usize = 3;
 
 /// A client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asks {
+pub(super) enum ClientRequest {
     Initialize(Option<Producer>),
     Add(usize),
     End(TransactionEnd),
@@ -29,7 +29,7 @@ pub(super) struct Client {
     pub(super) me: Option<Producer>,
     /// The number of its transaction.
     pub(super) open: Option<usize>,
-    pub(super) asks: Option<Asks>,
+    pub(super) asks: Option<ClientRequest>,
     /// The number of requests sent. Responses to earlier requests are ignored.
     pub(super) sent: u64,
     /// Whether fencing it is legitimate, because its transaction timed out or another client took its transactional id.
@@ -59,21 +59,21 @@ impl Client {
     }
 
     /// Returns its next or retried request. `next_transaction` is the number for a transaction that it may start.
-    pub(super) fn next(&mut self, random: &mut Random, next_transaction: usize) -> Asks {
+    pub(super) fn next(&mut self, random: &mut Random, next_transaction: usize) -> ClientRequest {
         if let Some(asks) = self.asks {
             return asks;
         }
         let asks = match (self.me, self.open) {
-            (None, _) => Asks::Initialize(None),
-            (me, None) if random.once_in(8) => Asks::Initialize(me),
+            (None, _) => ClientRequest::Initialize(None),
+            (me, None) if random.once_in(8) => ClientRequest::Initialize(me),
             (_, None) => {
                 self.open = Some(next_transaction);
-                Asks::Add(random.below(PARTITIONS))
+                ClientRequest::Add(random.below(PARTITIONS))
             }
             (_, Some(_)) => match random.below(5) {
-                0..2 => Asks::Add(random.below(PARTITIONS)),
-                2..4 => Asks::End(TransactionEnd::Commit),
-                _ => Asks::End(TransactionEnd::Abort),
+                0..2 => ClientRequest::Add(random.below(PARTITIONS)),
+                2..4 => ClientRequest::End(TransactionEnd::Commit),
+                _ => ClientRequest::End(TransactionEnd::Abort),
             },
         };
         self.asks = Some(asks);
@@ -89,23 +89,23 @@ impl Client {
         self.excused = self.contends;
     }
 
-    pub(super) fn request(&self, asks: Asks, fresh: ProducerId) -> TransactionRequest {
+    pub(super) fn request(&self, asks: ClientRequest, fresh: ProducerId) -> TransactionRequest {
         let transactional_id = self.id.clone();
         let producer = self.me.unwrap_or_else(|| Producer::first(fresh));
         match asks {
-            Asks::Initialize(current) => TransactionRequest::Initialize(InitializeProducer {
+            ClientRequest::Initialize(current) => TransactionRequest::Initialize(InitializeProducer {
                 transactional_id,
                 timeout_ms: TIMEOUT_MS,
                 current,
                 fresh_producer_id: Some(fresh),
             }),
-            Asks::Add(partition) => TransactionRequest::Add(AddPartitions {
+            ClientRequest::Add(partition) => TransactionRequest::Add(AddPartitions {
                 transactional_id,
                 producer,
                 partitions: partitions(&[partition as i32]),
                 version: self.version,
             }),
-            Asks::End(end) => TransactionRequest::End(EndTransaction {
+            ClientRequest::End(end) => TransactionRequest::End(EndTransaction {
                 transactional_id,
                 producer,
                 end,

@@ -1,5 +1,5 @@
 //! A randomized model of clients, coordinators and partitions. Responses are lost, requests and markers arrive late or
-//! twice, and failovers lose uncommitted records. [`Broken`] lists the invariants, and [`Without`] disables a rule to
+//! twice, and failovers lose uncommitted records. [`Violation`] lists the invariants, and [`DisabledRule`] disables a rule to
 //! show that the model detects its absence.
 //!
 //! A seed determines each run. If a run fails, add its seed to [`every_life_keeps_what_was_promised`] with a note on
@@ -15,7 +15,7 @@ use crate::random;
 
 /// A violated invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Broken {
+pub(super) enum Violation {
     /// Replaying the log gives a different state than the writer has.
     ReplayDiffers,
     /// A transaction is hanging in a partition.
@@ -32,7 +32,7 @@ pub(super) enum Broken {
 
 /// A rule to disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Without {
+pub(super) enum DisabledRule {
     /// The record names the next producer id.
     NextProducerInRecord,
     /// A new coordinator requests the markers again.
@@ -58,12 +58,12 @@ fn every_life_keeps_what_was_promised() {
 #[test]
 fn each_rule_is_missed() {
     for (without, broken) in [
-        (Without::NextProducerInRecord, Broken::ReplayDiffers),
-        (Without::MarkersAfterFailover, Broken::Hangs),
-        (Without::CoordinatorEpochs, Broken::EndsAnother),
-        (Without::FreshProducerIds, Broken::EpochFell),
-        (Without::CommittedAnswers, Broken::InnocentFenced),
-        (Without::EpochPerTransaction, Broken::ToldOtherwise),
+        (DisabledRule::NextProducerInRecord, Violation::ReplayDiffers),
+        (DisabledRule::MarkersAfterFailover, Violation::Hangs),
+        (DisabledRule::CoordinatorEpochs, Violation::EndsAnother),
+        (DisabledRule::FreshProducerIds, Violation::EpochFell),
+        (DisabledRule::CommittedAnswers, Violation::InnocentFenced),
+        (DisabledRule::EpochPerTransaction, Violation::ToldOtherwise),
     ] {
         let notices = |seed: &u64| World::live(*seed, Some(without)) == Err(broken);
         let seed = (0..2_000).find(notices);

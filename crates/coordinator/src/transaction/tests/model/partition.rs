@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use protocol::batch::TransactionVersion;
 use protocol::{CoordinatorEpoch, ProducerEpoch, ProducerId};
 
-use super::Without;
-use crate::transaction::{MarkerOrder, Producer};
+use super::DisabledRule;
+use crate::transaction::{MarkerCommand, Producer};
 
 /// The state of one producer.
 #[derive(Clone, Copy, Debug)]
-struct Written {
+struct ProducerState {
     epoch: ProducerEpoch,
     coordinator: CoordinatorEpoch,
     /// The number of the transaction that is open.
@@ -19,7 +19,7 @@ struct Written {
 
 /// The result of appending a record or a marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Takes {
+pub(super) enum AppendResult {
     /// It was accepted as part or end of this transaction. `None` means that no transaction was open.
     Of(Option<usize>),
     /// The sender is fenced.
@@ -27,47 +27,47 @@ pub(super) enum Takes {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Partition(BTreeMap<ProducerId, Written>);
+pub(super) struct Partition(BTreeMap<ProducerId, ProducerState>);
 
 impl Partition {
     /// Appends a transactional record, which joins the open transaction.
-    pub(super) fn write(&mut self, producer: Producer, transaction: usize) -> Takes {
-        let written = self.0.entry(producer.id).or_insert(Written {
+    pub(super) fn write(&mut self, producer: Producer, transaction: usize) -> AppendResult {
+        let written = self.0.entry(producer.id).or_insert(ProducerState {
             epoch: producer.epoch,
             coordinator: CoordinatorEpoch(0),
             open: None,
         });
         if written.epoch > producer.epoch {
-            return Takes::Refused;
+            return AppendResult::Refused;
         }
         written.epoch = producer.epoch;
-        Takes::Of(Some(*written.open.get_or_insert(transaction)))
+        AppendResult::Of(Some(*written.open.get_or_insert(transaction)))
     }
 
-    pub(super) fn mark(&mut self, order: &MarkerOrder, without: Option<Without>) -> Takes {
-        let (producer, coordinator) = (order.producer, order.marker.coordinator_epoch);
+    pub(super) fn mark(&mut self, command: &MarkerCommand, without: Option<DisabledRule>) -> AppendResult {
+        let (producer, coordinator) = (command.producer, command.marker.coordinator_epoch);
         let Some(written) = self.0.get_mut(&producer.id) else {
-            let written = Written {
+            let written = ProducerState {
                 epoch: producer.epoch,
                 coordinator,
                 open: None,
             };
             self.0.insert(producer.id, written);
-            return Takes::Of(None);
+            return AppendResult::Of(None);
         };
-        let is_old = coordinator < written.coordinator && without != Some(Without::CoordinatorEpochs);
-        let may_end = match order.version {
+        let is_old = coordinator < written.coordinator && without != Some(DisabledRule::CoordinatorEpochs);
+        let may_end = match command.version {
             TransactionVersion::V1 => producer.epoch >= written.epoch,
             TransactionVersion::V2 => {
                 producer.epoch > written.epoch || producer.epoch == written.epoch && written.open.is_none()
             }
         };
         if is_old || !may_end {
-            return Takes::Refused;
+            return AppendResult::Refused;
         }
         written.epoch = producer.epoch;
         written.coordinator = coordinator;
-        Takes::Of(written.open.take())
+        AppendResult::Of(written.open.take())
     }
 
     /// Returns the number of open transactions.

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::batch::{TransactionEnd, TransactionVersion};
 use protocol::{CoordinatorEpoch, ErrorCode, ProducerEpoch, ProducerId};
 
-use super::client::{Asks, Client, PARTITIONS};
-use super::partition::{Partition, Takes};
+use super::client::{Client, ClientRequest, PARTITIONS};
+use super::partition::{AppendResult, Partition};
 use super::random::Random;
-use super::{Broken, Without};
+use super::{DisabledRule, Violation};
 use crate::runtime::{Barrier, CoordinatorRecord, Now, ReplyToken};
 use crate::transaction::tests::bench::{TIMEOUT_MS, partitions};
 use crate::transaction::{
-    FeatureLevel, MarkerOrder, MarkerReport, MarkersAre, Outcome, Producer, Reply, Status, Transaction,
+    FeatureLevel, MarkerCommand, MarkerReport, MarkerResult, Outcome, Producer, Reply, Status, Transaction,
     TransactionConfig, TransactionReply, TransactionRequest, TransactionShard, record,
 };
 
@@ -21,7 +21,7 @@ const STEPS: usize = 250;
 
 /// One transaction, as its client and the partitions know it.
 #[derive(Debug, Default)]
-struct Life {
+struct ModelTransaction {
     /// When the coordinator began it.
     began_ms: i64,
     /// Where it has records.
@@ -34,7 +34,7 @@ struct Life {
 
 pub(super) struct World {
     random: Random,
-    without: Option<Without>,
+    without: Option<DisabledRule>,
     now: Now,
     epoch: CoordinatorEpoch,
     shard: TransactionShard,
@@ -49,12 +49,12 @@ pub(super) struct World {
     asked: BTreeMap<ReplyToken, (usize, u64)>,
     /// Responses and commands, each with the log length that it waits for.
     answers: Vec<(usize, ReplyToken, Reply)>,
-    orders: Vec<(usize, MarkerOrder)>,
+    commands: Vec<(usize, MarkerCommand)>,
     /// Marker commands in progress, including those of earlier coordinators.
-    tasks: Vec<MarkerOrder>,
+    tasks: Vec<MarkerCommand>,
     reports: Vec<MarkerReport>,
     partitions: [Partition; PARTITIONS],
-    transactions: Vec<Life>,
+    transactions: Vec<ModelTransaction>,
     /// The last epoch in which each producer id was given to a client.
     given: BTreeMap<ProducerId, ProducerEpoch>,
     producer_ids: i64,
@@ -62,7 +62,7 @@ pub(super) struct World {
 
 impl World {
     /// Runs one simulation to its end and checks the invariants.
-    pub(super) fn live(seed: u64, without: Option<Without>) -> Result<(), Broken> {
+    pub(super) fn live(seed: u64, without: Option<DisabledRule>) -> Result<(), Violation> {
         let mut world = Self::new(seed, without);
         for _ in 0..STEPS {
             world.step()?;
@@ -71,7 +71,7 @@ impl World {
         world.judge()
     }
 
-    fn new(seed: u64, without: Option<Without>) -> Self {
+    fn new(seed: u64, without: Option<DisabledRule>) -> Self {
         let mut random = Random(seed);
         let level = [
             FeatureLevel::Plain,
@@ -113,7 +113,7 @@ impl World {
             tokens: 0,
             asked: BTreeMap::new(),
             answers: Vec::new(),
-            orders: Vec::new(),
+            commands: Vec::new(),
             tasks: Vec::new(),
             reports: Vec::new(),
             partitions: Default::default(),
@@ -125,7 +125,7 @@ impl World {
         world
     }
 
-    fn step(&mut self) -> Result<(), Broken> {
+    fn step(&mut self) -> Result<(), Violation> {
         match self.random.below(40) {
             0..14 => {
                 let client = self.random.below(self.clients.len());
@@ -152,26 +152,26 @@ impl World {
 
     fn fresh(&mut self) -> ProducerId {
         self.producer_ids += 1;
-        if self.without == Some(Without::FreshProducerIds) {
+        if self.without == Some(DisabledRule::FreshProducerIds) {
             return ProducerId(100 + self.producer_ids % 2);
         }
         ProducerId(self.producer_ids)
     }
 
-    fn act(&mut self, index: usize) -> Result<(), Broken> {
+    fn act(&mut self, index: usize) -> Result<(), Violation> {
         let fresh = self.fresh();
         let next_transaction = self.transactions.len();
         let client = &mut self.clients[index];
         let asks = client.next(&mut self.random, next_transaction);
         if client.open == Some(next_transaction) {
-            self.transactions.push(Life::default());
+            self.transactions.push(ModelTransaction::default());
         }
         client.sent += 1;
         let request = client.request(asks, fresh);
         // A new client fences the current owner of its transactional id, so its request is never redelivered.
-        let comes_late =
-            client.version == TransactionVersion::V2 || self.without == Some(Without::EpochPerTransaction);
-        if comes_late && asks != Asks::Initialize(None) {
+        let comes_late = client.version == TransactionVersion::V2
+            || self.without == Some(DisabledRule::EpochPerTransaction);
+        if comes_late && asks != ClientRequest::Initialize(None) {
             self.sent.push(request.clone());
         }
         let token = self.token();
@@ -186,7 +186,7 @@ impl World {
     }
 
     /// Redelivers an earlier request and discards the response.
-    fn repeat_late(&mut self) -> Result<(), Broken> {
+    fn repeat_late(&mut self) -> Result<(), Violation> {
         if self.sent.is_empty() {
             return Ok(());
         }
@@ -199,7 +199,7 @@ impl World {
     }
 
     /// Takes an event's outcome. Its records are appended but not committed yet.
-    fn absorb(&mut self, outcome: Outcome) -> Result<(), Broken> {
+    fn absorb(&mut self, outcome: Outcome) -> Result<(), Violation> {
         for record in outcome.records {
             let record = self.written(record);
             let read = self.follower.replay(&record.key, record.value.as_deref());
@@ -207,23 +207,23 @@ impl World {
             self.log.push(record);
         }
         if self.follower.transactions != self.shard.transactions {
-            return Err(Broken::ReplayDiffers);
+            return Err(Violation::ReplayDiffers);
         }
         let end = self.log.len();
         for answer in outcome.replies {
-            if answer.after == Barrier::Now || self.without == Some(Without::CommittedAnswers) {
+            if answer.after == Barrier::Now || self.without == Some(DisabledRule::CommittedAnswers) {
                 self.hear(answer.token, answer.reply)?;
             } else {
                 self.answers.push((end, answer.token, answer.reply));
             }
         }
-        self.orders
-            .extend(outcome.orders.into_iter().map(|order| (end, order.order)));
+        self.commands
+            .extend(outcome.commands.into_iter().map(|command| (end, command.command)));
         Ok(())
     }
 
     fn written(&self, record: CoordinatorRecord) -> CoordinatorRecord {
-        if self.without != Some(Without::NextProducerInRecord) {
+        if self.without != Some(DisabledRule::NextProducerInRecord) {
             return record;
         }
         let (id, transaction) =
@@ -236,31 +236,31 @@ impl World {
     }
 
     /// Commits the whole log and releases the waiting responses and commands. Some responses are lost.
-    fn replicate(&mut self) -> Result<(), Broken> {
+    fn replicate(&mut self) -> Result<(), Violation> {
         self.committed = self.log.len();
         for (_, token, reply) in std::mem::take(&mut self.answers) {
             if !self.random.once_in(12) {
                 self.hear(token, reply)?;
             }
         }
-        for (_, order) in std::mem::take(&mut self.orders) {
-            self.begin_task(order);
+        for (_, command) in std::mem::take(&mut self.commands) {
+            self.begin_task(command);
         }
         Ok(())
     }
 
     /// Starts a command, replacing the previous one on the same broker.
-    fn begin_task(&mut self, order: MarkerOrder) {
+    fn begin_task(&mut self, command: MarkerCommand) {
         let is_replaced =
-            |id: &_, epoch| *id == order.transactional_id && epoch == order.marker.coordinator_epoch;
+            |id: &_, epoch| *id == command.transactional_id && epoch == command.marker.coordinator_epoch;
         self.tasks
             .retain(|task| !is_replaced(&task.transactional_id, task.marker.coordinator_epoch));
         self.reports
-            .retain(|report| !is_replaced(&report.transactional_id, report.decision.coordinator_epoch));
-        self.tasks.push(order);
+            .retain(|report| !is_replaced(&report.transactional_id, report.command_id.coordinator_epoch));
+        self.tasks.push(command);
     }
 
-    fn hear(&mut self, token: ReplyToken, reply: Reply) -> Result<(), Broken> {
+    fn hear(&mut self, token: ReplyToken, reply: Reply) -> Result<(), Violation> {
         let Some((index, sent)) = self.asked.remove(&token) else {
             return Ok(());
         };
@@ -270,22 +270,23 @@ impl World {
         };
         match reply {
             Err(refused) if refused.is_retriable() => return Ok(()),
-            Err(refused) => return self.give_up(index, refused),
+            Err(refused) => return self.expires_at(index, refused),
             Ok(TransactionReply::Producer(producer)) => {
                 client.me = Some(producer);
                 client.asks = None;
-                if let (Asks::End(end), Some(open)) = (asks, client.open.take()) {
+                if let (ClientRequest::End(end), Some(open)) = (asks, client.open.take()) {
                     self.transactions[open].told = Some(end);
                 }
                 let last = self.given.insert(producer.id, producer.epoch);
                 let fell = last.is_some_and(|last| last > producer.epoch);
                 if fell || producer.epoch > Producer::LAST_EPOCH {
-                    return Err(Broken::EpochFell);
+                    return Err(Violation::EpochFell);
                 }
             }
             Ok(_) => {
                 client.asks = None;
-                if let (Asks::Add(partition), Some(open), Some(me)) = (asks, client.open, client.me) {
+                if let (ClientRequest::Add(partition), Some(open), Some(me)) = (asks, client.open, client.me)
+                {
                     return self.write(index, partition, open, me);
                 }
             }
@@ -293,10 +294,10 @@ impl World {
         Ok(())
     }
 
-    fn give_up(&mut self, index: usize, refused: ErrorCode) -> Result<(), Broken> {
+    fn expires_at(&mut self, index: usize, refused: ErrorCode) -> Result<(), Violation> {
         let client = &mut self.clients[index];
         if !client.excused {
-            return Err(Broken::InnocentFenced);
+            return Err(Violation::InnocentFenced);
         }
         assert_ne!(refused, ErrorCode::UnknownServerError);
         client.restart();
@@ -304,13 +305,13 @@ impl World {
     }
 
     /// A client writes into a partition that has become part of its transaction.
-    fn write(&mut self, index: usize, partition: usize, open: usize, me: Producer) -> Result<(), Broken> {
+    fn write(&mut self, index: usize, partition: usize, open: usize, me: Producer) -> Result<(), Violation> {
         let known = self.shard.transactions.get(&self.clients[index].id);
         let began_ms = known.and_then(|known| known.started_ms).unwrap_or(0);
         match self.partitions[partition].write(me, open) {
-            Takes::Refused => self.give_up(index, ErrorCode::InvalidProducerEpoch),
-            Takes::Of(taken) if taken != Some(open) => Err(Broken::EndsAnother),
-            Takes::Of(_) => {
+            AppendResult::Refused => self.expires_at(index, ErrorCode::InvalidProducerEpoch),
+            AppendResult::Of(taken) if taken != Some(open) => Err(Violation::EndsAnother),
+            AppendResult::Of(_) => {
                 let told = &mut self.transactions[open];
                 if told.touched.is_empty() {
                     told.began_ms = began_ms;
@@ -322,7 +323,7 @@ impl World {
     }
 
     /// One marker reaches its partition; sometimes twice.
-    fn write_marker(&mut self) -> Result<(), Broken> {
+    fn write_marker(&mut self) -> Result<(), Violation> {
         if self.tasks.is_empty() {
             return Ok(());
         }
@@ -335,34 +336,34 @@ impl World {
         let left: Vec<i32> = task.partitions.iter().map(|(_, partition)| partition.0).collect();
         let index = left[self.random.below(left.len())];
         let times = 1 + usize::from(self.random.once_in(6));
-        let mut markers = MarkersAre::Settled(partitions(&[index]));
+        let mut markers = MarkerResult::Settled(partitions(&[index]));
         for _ in 0..times {
             match self.partitions[index as usize].mark(&task, self.without) {
-                Takes::Refused => markers = MarkersAre::Refused,
-                Takes::Of(None) => {}
-                Takes::Of(Some(ended)) => {
+                AppendResult::Refused => markers = MarkerResult::Refused,
+                AppendResult::Of(None) => {}
+                AppendResult::Of(Some(ended)) => {
                     let told = &mut self.transactions[ended];
-                    if task.decision.decided_ms <= told.began_ms {
-                        return Err(Broken::EndsAnother);
+                    if task.command_id.decided_ms <= told.began_ms {
+                        return Err(Violation::EndsAnother);
                     }
                     told.ended.insert(index as usize, task.marker.end);
                 }
             }
         }
         self.tasks[at].partitions = task.partitions.without(&partitions(&[index]));
-        if self.tasks[at].partitions.is_empty() || matches!(markers, MarkersAre::Refused) {
+        if self.tasks[at].partitions.is_empty() || matches!(markers, MarkerResult::Refused) {
             self.tasks.remove(at);
         }
         self.reports.push(MarkerReport {
             transactional_id: task.transactional_id,
-            decision: task.decision,
+            command_id: task.command_id,
             markers,
         });
         Ok(())
     }
 
     /// Delivers one report to the current coordinator. It is sometimes delivered again later.
-    fn report(&mut self) -> Result<(), Broken> {
+    fn report(&mut self) -> Result<(), Violation> {
         if self.reports.is_empty() {
             return Ok(());
         }
@@ -378,14 +379,14 @@ impl World {
         self.absorb(outcome)
     }
 
-    fn pass(&mut self, ms: u64) -> Result<(), Broken> {
+    fn pass(&mut self, ms: u64) -> Result<(), Violation> {
         self.now.instant_ms += ms;
         self.now.wall_ms += ms as i64;
         self.now.deletion_ms = Some(self.now.wall_ms);
         self.tick()
     }
 
-    fn tick(&mut self) -> Result<(), Broken> {
+    fn tick(&mut self) -> Result<(), Violation> {
         while self
             .shard
             .next_deadline()
@@ -414,7 +415,7 @@ impl World {
 
     /// Fails over to a new coordinator, which keeps part of the uncommitted log, or reloads the same one after a failed
     /// append.
-    fn fail_over(&mut self) -> Result<(), Broken> {
+    fn fail_over(&mut self) -> Result<(), Violation> {
         let kept = self.committed + self.random.below(self.log.len() - self.committed + 1);
         self.log.truncate(kept);
         if !self.random.once_in(4) {
@@ -423,14 +424,14 @@ impl World {
         // Loading takes time.
         self.now.instant_ms += 1;
         self.answers.clear();
-        self.orders.clear();
+        self.commands.clear();
         self.asked.clear();
         self.load();
         self.committed = self.log.len();
-        let orders = self.orders.len();
+        let commands = self.commands.len();
         self.tick()?;
-        if self.without == Some(Without::MarkersAfterFailover) {
-            self.orders.truncate(orders);
+        if self.without == Some(DisabledRule::MarkersAfterFailover) {
+            self.commands.truncate(commands);
         }
         Ok(())
     }
@@ -453,7 +454,7 @@ impl World {
     }
 
     /// Runs without clients or faults until everything has finished.
-    fn come_to_rest(&mut self) -> Result<(), Broken> {
+    fn come_to_rest(&mut self) -> Result<(), Violation> {
         for _ in 0..8 {
             self.pass(TIMEOUT_MS as u64 / 2)?;
             self.replicate()?;
@@ -468,19 +469,19 @@ impl World {
             |known: &Transaction| known.status != Status::Ongoing && known.status.ending().is_none();
         let is_open = self.partitions.iter().any(|partition| partition.open() > 0);
         if is_open || !self.shard.transactions.values().all(at_rest) {
-            return Err(Broken::Hangs);
+            return Err(Violation::Hangs);
         }
         Ok(())
     }
 
     /// Checks that each transaction has one result, and that its client received the same result.
-    fn judge(&self) -> Result<(), Broken> {
+    fn judge(&self) -> Result<(), Violation> {
         for transaction in &self.transactions {
             let end = |partition| transaction.ended.get(partition).copied();
             let first = transaction.touched.first().and_then(end);
             let told = transaction.told.or(first);
             if transaction.touched.iter().any(|partition| end(partition) != told) {
-                return Err(Broken::ToldOtherwise);
+                return Err(Violation::ToldOtherwise);
             }
         }
         Ok(())

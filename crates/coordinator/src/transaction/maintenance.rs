@@ -1,12 +1,12 @@
 //! Timer-driven maintenance: aborting timed-out transactions, expiring unused ids and retrying markers.
 
-use super::initialize::Who;
-use super::markers::Unmarked;
+use super::initialize::InitRequester;
+use super::markers::PendingMarkers;
 use super::{Outcome, Status, TransactionShard, TransactionalId, record};
 use crate::runtime::Now;
 
 /// The maximum number of ids that expire in one tick. The rest expire in the following ticks.
-const EXPIRED_AT_ONCE: usize = 10_000;
+const MAX_EXPIRED_PER_TICK: usize = 10_000;
 
 impl TransactionShard {
     /// Finishes loading: starts the timers, and schedules the markers of ending transactions again.
@@ -23,9 +23,9 @@ impl TransactionShard {
                 self.open.insert(id.clone(), now.instant_ms + left.unsigned_abs());
             }
             if transaction.status.ending().is_some() {
-                let unmarked = Unmarked::new(transaction.partitions.clone());
-                self.unmarked.insert(id.clone(), unmarked);
-                self.unordered.insert((now.instant_ms, id.clone()));
+                let pending_markers = PendingMarkers::new(transaction.partitions.clone());
+                self.pending_markers.insert(id.clone(), pending_markers);
+                self.marker_retries.insert((now.instant_ms, id.clone()));
             }
         }
         self.next_timeout_check = Some(now.instant_ms + self.config.timeout_check_interval_ms);
@@ -34,26 +34,26 @@ impl TransactionShard {
 
     /// Returns when [`tick`](Self::tick) must next be called, on the clock of [`Now::instant_ms`].
     pub fn next_deadline(&self) -> Option<u64> {
-        let unordered = self.unordered.first().map(|(due, _)| *due);
+        let marker_retries = self.marker_retries.first().map(|(due, _)| *due);
         let checks = [self.next_timeout_check, self.next_expiration_check];
-        checks.into_iter().flatten().chain(unordered).min()
+        checks.into_iter().flatten().chain(marker_retries).min()
     }
 
     /// Fires all timers that are due.
     pub fn tick(&mut self, now: Now) -> Outcome {
         let mut outcome = Outcome::default();
         while self
-            .unordered
+            .marker_retries
             .first()
             .is_some_and(|(due, _)| *due <= now.instant_ms)
-            && let Some((_, id)) = self.unordered.pop_first()
+            && let Some((_, id)) = self.marker_retries.pop_first()
         {
             outcome.begin_event();
-            self.order_markers(now, &id, &mut outcome);
+            self.request_markers(now, &id, &mut outcome);
         }
         if self.next_timeout_check.is_some_and(|due| due <= now.instant_ms) {
             self.next_timeout_check = Some(now.instant_ms + self.config.timeout_check_interval_ms.max(1));
-            self.abort_what_takes_too_long(now, &mut outcome);
+            self.abort_timed_out(now, &mut outcome);
         }
         if self
             .next_expiration_check
@@ -70,7 +70,7 @@ impl TransactionShard {
         outcome
     }
 
-    fn abort_what_takes_too_long(&mut self, now: Now, outcome: &mut Outcome) {
+    fn abort_timed_out(&mut self, now: Now, outcome: &mut Outcome) {
         let is_late = |(_, time_is_up): &(_, &u64)| **time_is_up < now.instant_ms;
         let late: Vec<TransactionalId> = self
             .open
@@ -85,7 +85,7 @@ impl TransactionShard {
             tracing::info!(transactional_id = %id, producer = %known.producer, "a transaction took too long");
             outcome.begin_event();
             // The client may continue, because no other instance has fenced it.
-            let aborted = self.abort_by_itself(known, Who::Current, now);
+            let aborted = self.abort_by_coordinator(known, InitRequester::Current, now);
             self.write(now, &id, aborted, outcome);
         }
     }
@@ -101,12 +101,15 @@ impl TransactionShard {
             let is_idle = transaction.status != Status::Ongoing && transaction.status.ending().is_none();
             is_idle && transaction.updated_ms <= kept_since
         });
-        let expired: Vec<TransactionalId> = unused.take(EXPIRED_AT_ONCE).map(|(id, _)| id.clone()).collect();
+        let expired: Vec<TransactionalId> = unused
+            .take(MAX_EXPIRED_PER_TICK)
+            .map(|(id, _)| id.clone())
+            .collect();
         for id in &expired {
             outcome.begin_event();
             outcome.records.push(record::encode(id, None, self.config.level));
             self.transactions.remove(id);
         }
-        expired.len() == EXPIRED_AT_ONCE
+        expired.len() == MAX_EXPIRED_PER_TICK
     }
 }

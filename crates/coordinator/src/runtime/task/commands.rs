@@ -6,20 +6,20 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use protocol::CONSUMER_OFFSETS;
 
-use super::super::clock::tests::Unset;
+use super::super::clock::tests::UnknownWallClock;
 use super::super::loader::tests::support::{Broker, Cluster, ONE, TWO, eventually, replicate};
 use super::super::shard::{LogRecord, Now};
 use super::*;
 
 /// A shard that produces one record, one immediate command and one command that waits for the commit, per request.
 #[derive(Debug)]
-struct Clerk;
+struct CommandTestShard;
 
-impl Shard for Clerk {
+impl Shard for CommandTestShard {
     const TOPIC: &'static str = CONSUMER_OFFSETS;
     type Request = ();
     type Reply = ();
-    type Order = Barrier;
+    type Command = Barrier;
     type Context = ();
     type RecordError = Infallible;
 
@@ -44,8 +44,11 @@ impl Shard for Clerk {
             key: Bytes::from_static(b"key"),
             value: None,
         };
-        let orders = [Barrier::Committed, Barrier::Now].map(|after| Order { order: after, after });
-        let answer = Answer {
+        let commands = [Barrier::Committed, Barrier::Now].map(|after| Command {
+            command: after,
+            after,
+        });
+        let answer = Response {
             token,
             reply: (),
             after: Barrier::Now,
@@ -53,7 +56,7 @@ impl Shard for Clerk {
         Outcome {
             records: vec![record],
             replies: vec![answer],
-            orders: orders.to_vec(),
+            commands: commands.to_vec(),
             ..Outcome::default()
         }
     }
@@ -74,7 +77,7 @@ impl Shard for Clerk {
 
     fn report_appended(_: &[CoordinatorRecord]) {}
 
-    fn report_answered((): &()) {}
+    fn report_response((): &()) {}
 }
 
 #[tokio::test]
@@ -91,7 +94,7 @@ async fn an_order_leaves_once_its_records_are_committed() {
     let (_context, context) = watch::channel(());
     let counted = Arc::clone(&sent);
     let stop = CancellationToken::new();
-    let task = ShardTask::<Clerk> {
+    let task = ShardTask::<CommandTestShard> {
         partition: one.partition(tp),
         epoch: LeaderEpoch(0),
         queue: receiver,
@@ -99,8 +102,8 @@ async fn an_order_leaves_once_its_records_are_committed() {
         deleted_topics: Vec::new(),
         writes: WritePause::default(),
         context,
-        dates: Arc::new(Unset),
-        orders: Arc::new(move |_, after| {
+        wall_clock: Arc::new(UnknownWallClock),
+        commands: Arc::new(move |_, after| {
             counted[usize::from(after == Barrier::Now)].fetch_add(1, Ordering::AcqRel);
         }),
         commit_timeout: Duration::from_secs(30),

@@ -6,15 +6,15 @@ use protocol::{Offset, PartitionIndex, ProducerId, batch::TransactionEnd};
 
 use super::{
     records::{OffsetKey, OffsetValue},
-    views::WaitingOffset,
+    views::PendingOffset,
 };
 
 /// Pending transactional offsets, by topic and partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct WaitingOffsets(BTreeMap<Arc<str>, BTreeMap<PartitionIndex, Vec<Waiting>>>);
+pub(super) struct PendingOffsets(BTreeMap<Arc<str>, BTreeMap<PartitionIndex, Vec<PendingEntry>>>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Waiting {
+struct PendingEntry {
     producer: ProducerId,
     /// The log offset of the record. If two transactions commit, the later record wins regardless of which transaction
     /// ends first, as it does in compaction.
@@ -23,7 +23,7 @@ struct Waiting {
     value: Option<OffsetValue>,
 }
 
-impl WaitingOffsets {
+impl PendingOffsets {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -41,11 +41,11 @@ impl WaitingOffsets {
     }
 
     /// Returns all pending offsets, ordered by partition.
-    pub(super) fn snapshot(&self) -> Vec<WaitingOffset> {
+    pub(super) fn snapshot(&self) -> Vec<PendingOffset> {
         let mut all = Vec::new();
         for (topic, partitions) in &self.0 {
             for (&partition, waiting) in partitions {
-                all.extend(waiting.iter().map(|waiting| WaitingOffset {
+                all.extend(waiting.iter().map(|waiting| PendingOffset {
                     topic: topic.clone(),
                     partition,
                     producer: waiting.producer,
@@ -74,7 +74,7 @@ impl WaitingOffsets {
                 false
             }
             None => {
-                waiting.push(Waiting { producer, at, value });
+                waiting.push(PendingEntry { producer, at, value });
                 true
             }
         }
@@ -90,7 +90,7 @@ impl WaitingOffsets {
     ) -> Option<OffsetValue> {
         let waiting = self.0.get_mut(&key.topic)?.get_mut(&key.partition)?;
         let place = waiting.iter().position(|waiting| waiting.producer == producer)?;
-        let Waiting { at, value, .. } = waiting.remove(place);
+        let PendingEntry { at, value, .. } = waiting.remove(place);
         if waiting.is_empty() {
             self.forget(key);
         }

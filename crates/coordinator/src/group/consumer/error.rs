@@ -4,12 +4,12 @@ use protocol::ErrorCode;
 
 /// An error code, with a message for the client's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in super::super) struct Refusal {
+pub(in super::super) struct ConsumerGroupError {
     pub(in super::super) error: ErrorCode,
     pub(in super::super) why: String,
 }
 
-impl Refusal {
+impl ConsumerGroupError {
     pub(in super::super) fn new(error: ErrorCode, why: impl Into<String>) -> Self {
         Self {
             error,

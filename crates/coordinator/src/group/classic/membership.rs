@@ -12,7 +12,7 @@ use protocol::ErrorCode;
 
 use super::{
     ClassicGroup, State,
-    member::{Member, Parked, supported, timeout},
+    member::{Member, ParkedRequest, supported, timeout},
 };
 use crate::group::{
     effects::Effects,
@@ -23,7 +23,7 @@ use crate::group::{
 
 /// The error for a parked request that a newer request from the same member replaces. It makes the client rejoin, if
 /// the client is still waiting.
-const OVERTAKEN: ErrorCode = ErrorCode::RebalanceInProgress;
+const SUPERSEDED: ErrorCode = ErrorCode::RebalanceInProgress;
 
 impl ClassicGroup {
     /// Checks that a request comes from a current member, and not from a fenced static member (KIP-345).
@@ -120,7 +120,7 @@ impl ClassicGroup {
         &mut self,
         member_id: &MemberId,
         request: &JoinGroupRequest,
-        parked: Parked,
+        parked: ParkedRequest,
         fx: &mut Effects<'_>,
     ) {
         let Some(member) = self.members.get_mut(member_id) else {
@@ -130,17 +130,17 @@ impl ClassicGroup {
         member.rebalance_timeout_ms = request.rebalance_timeout_ms;
         member.session_timeout_ms = request.session_timeout_ms;
         if let Some(overtaken) = member.awaiting_join.replace(parked) {
-            let reply = replies::join_refused(overtaken.api_version, member_id.to_wire(), OVERTAKEN);
-            fx.answer_now(overtaken.token, reply);
+            let reply = replies::join_error(overtaken.api_version, member_id.to_wire(), SUPERSEDED);
+            fx.respond_now(overtaken.token, reply);
         }
     }
 
     /// Parks a SyncGroup request.
-    pub(super) fn park_sync(&mut self, member_id: &str, parked: Parked, fx: &mut Effects<'_>) {
+    pub(super) fn park_sync(&mut self, member_id: &str, parked: ParkedRequest, fx: &mut Effects<'_>) {
         if let Some(member) = self.members.get_mut(member_id)
             && let Some(overtaken) = member.awaiting_sync.replace(parked)
         {
-            fx.answer_now(overtaken.token, replies::sync_refused(OVERTAKEN));
+            fx.respond_now(overtaken.token, replies::sync_error(SUPERSEDED));
         }
     }
 
@@ -152,7 +152,7 @@ impl ClassicGroup {
         let Some(mut member) = self.members.remove(member_id) else {
             return;
         };
-        refuse_waiting(&mut member, "", ErrorCode::UnknownMemberId, fx);
+        reject_parked(&mut member, "", ErrorCode::UnknownMemberId, fx);
         if let Some(instance_id) = &member.instance_id {
             self.static_members.remove(instance_id);
         }
@@ -172,7 +172,7 @@ impl ClassicGroup {
         let Some(mut member) = self.members.remove(old_id) else {
             return;
         };
-        refuse_waiting(&mut member, old_id.as_str(), ErrorCode::FencedInstanceId, fx);
+        reject_parked(&mut member, old_id.as_str(), ErrorCode::FencedInstanceId, fx);
         fx.end_session(&self.id, old_id);
         if self.pending_sync.remove(old_id) {
             self.pending_sync.insert(new_id.clone());
@@ -243,9 +243,9 @@ impl ClassicGroup {
     }
 
     /// Responds to a JoinGroup request with the current generation.
-    pub(super) fn answer_joined(&self, token: ReplyToken, member_id: &MemberId, fx: &mut Effects<'_>) {
+    pub(super) fn respond_joined(&self, token: ReplyToken, member_id: &MemberId, fx: &mut Effects<'_>) {
         let reply = self.joined(member_id, self.is_leader(member_id.as_str()));
-        fx.answer_committed(token, GroupReply::Join(reply));
+        fx.respond_after_commit(token, GroupReply::Join(reply));
     }
 
     /// Restarts a member's session timer.
@@ -257,19 +257,19 @@ impl ClassicGroup {
 }
 
 /// Rejects a member's parked JoinGroup and SyncGroup requests.
-pub(super) fn refuse_waiting(member: &mut Member, named: &str, error: ErrorCode, fx: &mut Effects<'_>) {
+pub(super) fn reject_parked(member: &mut Member, named: &str, error: ErrorCode, fx: &mut Effects<'_>) {
     if let Some(join) = member.awaiting_join.take() {
-        let reply = replies::join_refused(join.api_version, wire(named), error);
-        fx.answer_now(join.token, reply);
+        let reply = replies::join_error(join.api_version, wire(named), error);
+        fx.respond_now(join.token, reply);
     }
-    refuse_sync(member, error, fx);
+    reject_parked_sync(member, error, fx);
 }
 
 /// Rejects a member's parked SyncGroup request. Returns false if there is none.
-pub(super) fn refuse_sync(member: &mut Member, error: ErrorCode, fx: &mut Effects<'_>) -> bool {
+pub(super) fn reject_parked_sync(member: &mut Member, error: ErrorCode, fx: &mut Effects<'_>) -> bool {
     let sync = member.awaiting_sync.take();
     if let Some(sync) = sync {
-        fx.answer_now(sync.token, replies::sync_refused(error));
+        fx.respond_now(sync.token, replies::sync_error(error));
     }
     sync.is_some()
 }

@@ -11,8 +11,8 @@ use replication::Permit;
 
 use crate::{
     group::{
-        Answer, Caller, CoordinatorRecord, GroupConfig, GroupReply, GroupRequest, GroupShard, Now, Outcome,
-        ReplyToken, VisibleTopics, tests::bench::text,
+        Caller, CoordinatorRecord, GroupConfig, GroupReply, GroupRequest, GroupShard, Now, Outcome,
+        ReplyToken, Response, VisibleTopics, tests::bench::text,
     },
     runtime::TransactionWriter,
 };
@@ -53,7 +53,7 @@ pub(super) fn commit_in_transaction(group: &str, topic: &str, offset: i64) -> Tx
 }
 
 #[derive(Debug)]
-pub(super) struct Desk {
+pub(super) struct TransactionalFixture {
     pub(super) shard: GroupShard,
     pub(super) log: Log,
     pub(super) now: Now,
@@ -62,7 +62,7 @@ pub(super) struct Desk {
     answers: HashMap<ReplyToken, GroupReply>,
 }
 
-impl Desk {
+impl TransactionalFixture {
     pub(super) fn with(config: GroupConfig) -> Self {
         let now = Now {
             instant_ms: 5_000,
@@ -91,8 +91,8 @@ impl Desk {
         Offset(offset)
     }
 
-    fn take(&mut self, answers: Vec<Answer>) {
-        for Answer { token, reply, .. } in answers {
+    fn take(&mut self, answers: Vec<Response>) {
+        for Response { token, reply, .. } in answers {
             assert!(self.answers.insert(token, reply).is_none(), "answered once");
         }
     }

@@ -17,88 +17,88 @@
 
 use std::collections::{BTreeMap, BinaryHeap};
 
-use super::racks::Rack;
+use super::racks::RackIndex;
 
 /// A unit that one rack can pass to another. The greatest offer is the best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Offer {
+struct SwapOffer {
     /// The unit's value in the receiving rack minus its value in the current rack.
     gain: i64,
     /// Breaks ties in favor of the last unit, which keeps ranges contiguous for longer.
-    lot: LotNumber,
+    unit: UnitIndex,
 }
 
 /// A unit's index, in the order in which the units were added.
-type LotNumber = usize;
+type UnitIndex = usize;
 
 #[derive(Debug)]
-struct Lot {
+struct ValuedUnit {
     /// The rack that currently has the unit.
-    rack: Rack,
+    rack: RackIndex,
     /// The unit's value by rack. It is positive in the listed racks and zero in all others.
-    worth: BTreeMap<Rack, i64>,
+    value: BTreeMap<RackIndex, i64>,
 }
 
-impl Lot {
-    fn worth_in(&self, rack: Rack) -> i64 {
-        self.worth.get(&rack).copied().unwrap_or(0)
+impl ValuedUnit {
+    fn value_in(&self, rack: RackIndex) -> i64 {
+        self.value.get(&rack).copied().unwrap_or(0)
     }
 }
 
 /// A rack's offers, best first. The heaps may still contain units that have left the rack.
 #[derive(Clone, Debug)]
-struct Stall {
+struct RackOffers {
     /// Every unit, valued as if it were worth nothing in any other rack.
-    to_any: BinaryHeap<Offer>,
+    to_any: BinaryHeap<SwapOffer>,
     /// For each receiving rack, the units that have a positive value there.
-    to: Vec<BinaryHeap<Offer>>,
+    to: Vec<BinaryHeap<SwapOffer>>,
 }
 
 /// The state of the search: the racks, their units and their prices.
 #[derive(Debug)]
-pub(super) struct Market {
-    lots: Vec<Lot>,
+pub(super) struct RackSwapSearch {
+    units: Vec<ValuedUnit>,
     /// Indexed by rack, like the fields below.
-    stalls: Vec<Stall>,
+    offers_by_rack: Vec<RackOffers>,
     prices: Vec<i64>,
     /// The rack whose offer set this rack's price. It is cleared when that rack's offers change.
-    raised_by: Vec<Option<Rack>>,
+    raised_by: Vec<Option<RackIndex>>,
     /// Whether the rack may have a paying offer and must be scanned.
     may_pay: Vec<bool>,
     /// The number of offers examined so far.
-    looks: u64,
+    examined: u64,
 }
 
-impl Market {
+impl RackSwapSearch {
     pub(super) fn new(racks: usize) -> Self {
-        let stall = Stall {
+        let rack_offers = RackOffers {
             to_any: BinaryHeap::new(),
             to: vec![BinaryHeap::new(); racks],
         };
         Self {
-            lots: Vec::new(),
-            stalls: vec![stall; racks],
+            units: Vec::new(),
+            offers_by_rack: vec![rack_offers; racks],
             prices: vec![0; racks],
             raised_by: vec![None; racks],
             may_pay: vec![true; racks],
-            looks: 0,
+            examined: 0,
         }
     }
 
     /// Adds a unit that is currently in `rack`. `near` lists the racks in which it is local, with the number of local
     /// partitions. `is_kept` says that the unit is still with its previous owner, which makes `rack` its home rack.
-    pub(super) fn add(&mut self, rack: Rack, near: &[(Rack, u32)], is_kept: bool) {
+    pub(super) fn add(&mut self, rack: RackIndex, near: &[(RackIndex, u32)], is_kept: bool) {
         // One local partition outweighs all the units that a cycle could return to their home racks.
-        let unit = self.stalls.len() as i64 + 1;
+        let local_weight = self.offers_by_rack.len() as i64 + 1;
         let near = near
             .iter()
-            .map(|&(rack, partitions)| (rack, i64::from(partitions) * unit));
-        let mut worth: BTreeMap<Rack, i64> = near.collect();
+            .map(|&(rack, partitions)| (rack, i64::from(partitions) * local_weight));
+        let mut value: BTreeMap<RackIndex, i64> = near.collect();
         if is_kept {
-            *worth.entry(rack).or_default() += 1;
+            *value.entry(rack).or_default() += 1;
         }
-        self.lots.push(Lot { rack, worth });
-        self.put(self.lots.len() - 1, rack);
+        self.units.push(ValuedUnit { rack, value });
+        self.put(self.units.len() - 1, rack);
     }
 
     /// Swaps units between racks until no cycle has a gain.
@@ -108,42 +108,42 @@ impl Market {
         while self.may_pay.contains(&true) {
             for rack in 0..self.may_pay.len() {
                 if std::mem::take(&mut self.may_pay[rack]) {
-                    self.ask(rack);
+                    self.scan_offers(rack);
                 }
             }
         }
-        self.looks
+        self.examined
     }
 
     /// Returns each unit's rack, in the order in which the units were added.
-    pub(super) fn racks(&self) -> impl Iterator<Item = Rack> {
-        self.lots.iter().map(|lot| lot.rack)
+    pub(super) fn racks(&self) -> impl Iterator<Item = RackIndex> {
+        self.units.iter().map(|unit| unit.rack)
     }
 
     /// Moves a unit into a rack and pushes its offers from there.
-    fn put(&mut self, number: LotNumber, rack: Rack) {
-        let lot = &mut self.lots[number];
-        lot.rack = rack;
-        let here = lot.worth_in(rack);
-        let offer = |there: i64| Offer {
+    fn put(&mut self, number: UnitIndex, rack: RackIndex) {
+        let unit = &mut self.units[number];
+        unit.rack = rack;
+        let here = unit.value_in(rack);
+        let offer = |there: i64| SwapOffer {
             gain: there - here,
-            lot: number,
+            unit: number,
         };
-        let stall = &mut self.stalls[rack];
-        stall.to_any.push(offer(0));
-        for (&to, &there) in &lot.worth {
-            stall.to[to].push(offer(there));
+        let rack_offers = &mut self.offers_by_rack[rack];
+        rack_offers.to_any.push(offer(0));
+        for (&to, &there) in &unit.value {
+            rack_offers.to[to].push(offer(there));
         }
     }
 
     /// Returns the best offer from one rack to another, or `None` if the rack has no units.
-    fn best(&mut self, from: Rack, to: Rack) -> Option<Offer> {
-        self.looks += 1;
-        let stall = &mut self.stalls[from];
-        let heaps = [&mut stall.to_any, &mut stall.to[to]];
+    fn best(&mut self, from: RackIndex, to: RackIndex) -> Option<SwapOffer> {
+        self.examined += 1;
+        let rack_offers = &mut self.offers_by_rack[from];
+        let heaps = [&mut rack_offers.to_any, &mut rack_offers.to[to]];
         let [to_any, to_this] = heaps.map(|offers| {
             while let Some(&offer) = offers.peek() {
-                if self.lots[offer.lot].rack == from {
+                if self.units[offer.unit].rack == from {
                     return Some(offer);
                 }
                 offers.pop();
@@ -154,10 +154,10 @@ impl Market {
     }
 
     /// Raises the price of each rack for which `from` has a paying offer, or applies the first cycle that it finds.
-    fn ask(&mut self, from: Rack) {
+    fn scan_offers(&mut self, from: RackIndex) {
         let raised = std::iter::successors(Some(from), |&rack| self.raised_by[rack]);
-        let raised: Vec<Rack> = raised.collect();
-        for to in 0..self.stalls.len() {
+        let raised: Vec<RackIndex> = raised.collect();
+        for to in 0..self.offers_by_rack.len() {
             let Some(offer) = self.best(from, to) else {
                 return;
             };
@@ -166,7 +166,7 @@ impl Market {
                 continue;
             }
             if let Some(end) = raised.iter().position(|&rack| rack == to) {
-                return self.turn(raised[..=end].iter().rev().copied().collect());
+                return self.apply_cycle(raised[..=end].iter().rev().copied().collect());
             }
             self.prices[to] = price;
             self.raised_by[to] = Some(from);
@@ -175,29 +175,29 @@ impl Market {
     }
 
     /// Applies a cycle for as long as it has a gain. Each rack passes one unit to the next.
-    fn turn(&mut self, ring: Vec<Rack>) {
-        while let Some(lots) = self.lots_of(&ring) {
-            for (step, lot) in lots.into_iter().enumerate() {
-                self.put(lot, ring[(step + 1) % ring.len()]);
+    fn apply_cycle(&mut self, cycle: Vec<RackIndex>) {
+        while let Some(units) = self.units_to_swap(&cycle) {
+            for (step, unit) in units.into_iter().enumerate() {
+                self.put(unit, cycle[(step + 1) % cycle.len()]);
             }
         }
-        for &rack in &ring {
+        for &rack in &cycle {
             self.may_pay[rack] = true;
         }
         for raised_by in &mut self.raised_by {
-            raised_by.take_if(|rack| ring.contains(rack));
+            raised_by.take_if(|rack| cycle.contains(rack));
         }
     }
 
     /// Returns the unit that each rack in a cycle should pass on, or `None` if the cycle has no gain.
-    fn lots_of(&mut self, ring: &[Rack]) -> Option<Vec<LotNumber>> {
+    fn units_to_swap(&mut self, cycle: &[RackIndex]) -> Option<Vec<UnitIndex>> {
         let mut gain = 0;
-        let mut lots = Vec::with_capacity(ring.len());
-        for (step, &from) in ring.iter().enumerate() {
-            let offer = self.best(from, ring[(step + 1) % ring.len()])?;
+        let mut units = Vec::with_capacity(cycle.len());
+        for (step, &from) in cycle.iter().enumerate() {
+            let offer = self.best(from, cycle[(step + 1) % cycle.len()])?;
             gain += offer.gain;
-            lots.push(offer.lot);
+            units.push(offer.unit);
         }
-        (gain > 0).then_some(lots)
+        (gain > 0).then_some(units)
     }
 }

@@ -51,7 +51,7 @@ impl MemberRecords {
 
 /// A consumer group's records, with indexes for frequent lookups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Ledger {
+pub(super) struct RecordStore {
     records: ConsumerRecords,
     /// How many members there are.
     members: usize,
@@ -82,7 +82,7 @@ fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K, more: bool) {
     }
 }
 
-impl Ledger {
+impl RecordStore {
     pub(super) fn records(&self) -> &ConsumerRecords {
         &self.records
     }
@@ -234,7 +234,7 @@ impl Ledger {
     }
 
     /// Iterates over the leftover records of ids that are not members.
-    pub(super) fn remainders(&self) -> impl Iterator<Item = (&MemberId, &MemberRecords)> {
+    pub(super) fn leftovers(&self) -> impl Iterator<Item = (&MemberId, &MemberRecords)> {
         self.records
             .members
             .iter()

@@ -4,52 +4,52 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use crate::group::assignor::{market::Market, racks::Rack};
+use crate::group::assignor::{rack_swaps::RackSwapSearch, racks::RackIndex};
 
 /// A unit before any swap.
 #[derive(Clone, Debug)]
-struct Lot {
-    rack: Rack,
-    near: Vec<(Rack, u32)>,
+struct TestUnit {
+    rack: RackIndex,
+    near: Vec<(RackIndex, u32)>,
     is_kept: bool,
 }
 
 /// The search's objective: first the number of local partitions, then the number of kept units in their home rack.
-fn value(lots: &[Lot], racks: &[Rack]) -> (u32, usize) {
-    let pairs = || lots.iter().zip(racks);
-    let near = pairs().flat_map(|(lot, rack)| lot.near.iter().filter(move |(at, _)| at == rack));
-    let home = pairs().filter(|(lot, rack)| lot.is_kept && lot.rack == **rack);
+fn value(units: &[TestUnit], racks: &[RackIndex]) -> (u32, usize) {
+    let pairs = || units.iter().zip(racks);
+    let near = pairs().flat_map(|(unit, rack)| unit.near.iter().filter(move |(at, _)| at == rack));
+    let home = pairs().filter(|(unit, rack)| unit.is_kept && unit.rack == **rack);
     (near.map(|(_, partitions)| partitions).sum(), home.count())
 }
 
 /// Returns the best value over all permutations of `racks` from index `fixed` on.
-fn best_value(lots: &[Lot], racks: &mut [Rack], fixed: usize) -> (u32, usize) {
+fn best_value(units: &[TestUnit], racks: &mut [RackIndex], fixed: usize) -> (u32, usize) {
     if fixed == racks.len() {
-        return value(lots, racks);
+        return value(units, racks);
     }
     let mut best = (0, 0);
     for next in fixed..racks.len() {
         racks.swap(fixed, next);
-        best = best.max(best_value(lots, racks, fixed + 1));
+        best = best.max(best_value(units, racks, fixed + 1));
         racks.swap(fixed, next);
     }
     best
 }
 
 /// Returns each unit's final rack, and the number of offers examined.
-fn settle(count: usize, lots: &[Lot]) -> (Vec<Rack>, u64) {
-    let mut market = Market::new(count);
-    for lot in lots {
-        market.add(lot.rack, &lot.near, lot.is_kept);
+fn settle(count: usize, units: &[TestUnit]) -> (Vec<RackIndex>, u64) {
+    let mut rack_swaps = RackSwapSearch::new(count);
+    for unit in units {
+        rack_swaps.add(unit.rack, &unit.near, unit.is_kept);
     }
-    let looks = market.settle();
-    (market.racks().collect(), looks)
+    let looks = rack_swaps.settle();
+    (rack_swaps.racks().collect(), looks)
 }
 
 /// An arbitrary unit of up to three co-partitioned partitions, in one of `racks` racks.
-fn any_lot(racks: usize) -> impl Strategy<Value = Lot> {
+fn any_unit(racks: usize) -> impl Strategy<Value = TestUnit> {
     let near = prop::collection::btree_map(0..racks, 1_u32..=3, 0..=racks);
-    (0..racks, near, any::<bool>()).prop_map(|(rack, near, is_kept)| Lot {
+    (0..racks, near, any::<bool>()).prop_map(|(rack, near, is_kept)| TestUnit {
         rack,
         near: near.into_iter().collect(),
         is_kept,
@@ -58,11 +58,11 @@ fn any_lot(racks: usize) -> impl Strategy<Value = Lot> {
 
 proptest! {
     #[test]
-    fn no_other_exchange_is_better(lots in prop::collection::vec(any_lot(4), 0..=6)) {
-        let (after, _) = settle(4, &lots);
-        let mut before: Vec<Rack> = lots.iter().map(|lot| lot.rack).collect();
-        let (value_before, value_after) = (value(&lots, &before), value(&lots, &after));
-        prop_assert_eq!(value_after, best_value(&lots, &mut before, 0));
+    fn no_other_exchange_is_better(units in prop::collection::vec(any_unit(4), 0..=6)) {
+        let (after, _) = settle(4, &units);
+        let mut before: Vec<RackIndex> = units.iter().map(|unit| unit.rack).collect();
+        let (value_before, value_after) = (value(&units, &before), value(&units, &after));
+        prop_assert_eq!(value_after, best_value(&units, &mut before, 0));
         if value_after.0 == value_before.0 {
             prop_assert_eq!(&after, &before, "nothing moves where nothing comes nearer");
         }
@@ -86,31 +86,31 @@ fn numbers() -> impl Iterator<Item = usize> {
 
 /// Generates units with placements as varied as possible. Each is local in three racks, or in two if there are only
 /// three.
-fn scattered(count: usize, racks: usize, namesakes: usize) -> Vec<Lot> {
+fn scattered(count: usize, racks: usize, namesakes: usize) -> Vec<TestUnit> {
     let mut numbers = numbers();
-    let lots = (0..count).map(|number| {
-        let mut near: BTreeMap<Rack, u32> = BTreeMap::new();
+    let units = (0..count).map(|number| {
+        let mut near: BTreeMap<RackIndex, u32> = BTreeMap::new();
         for _ in 0..namesakes * 3.min(racks - 1) {
             let rack = numbers.next().unwrap_or_default() % racks;
             *near.entry(rack).or_default() += 1;
         }
-        Lot {
+        TestUnit {
             rack: number % racks,
             near: near.into_iter().collect(),
             is_kept: number % 2 == 0,
         }
     });
-    lots.collect()
+    units.collect()
 }
 
 #[test]
 fn many_racks_and_many_lots_that_all_lie_differently_are_little_work() {
     for (racks, namesakes) in [(3, 1), (3, 5), (60, 1), (60, 5)] {
         let looks = [500, 4_000].map(|count| {
-            let lots = scattered(count, racks, namesakes);
-            let (after, looks) = settle(racks, &lots);
-            let before: Vec<Rack> = lots.iter().map(|lot| lot.rack).collect();
-            assert!(value(&lots, &after) > value(&lots, &before), "there is work");
+            let units = scattered(count, racks, namesakes);
+            let (after, looks) = settle(racks, &units);
+            let before: Vec<RackIndex> = units.iter().map(|unit| unit.rack).collect();
+            assert!(value(&units, &after) > value(&units, &before), "there is work");
             looks
         });
         let (few, many) = (looks[0], looks[1]);

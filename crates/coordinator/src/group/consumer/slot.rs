@@ -3,7 +3,7 @@
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use protocol::ErrorCode;
 
-use super::{ConsumerGroup, refusal::Refusal};
+use super::{ConsumerGroup, error::ConsumerGroupError};
 use crate::group::{
     assignor::Assignment,
     ids::{GroupEpoch, MemberId},
@@ -12,95 +12,95 @@ use crate::group::{
 
 /// The membership slot that a request's sender takes in the group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Seat {
+pub(super) enum MemberSlot {
     /// The sender is a new member.
     New,
     /// The sender is an existing member.
-    Own,
+    Existing,
     /// The sender replaces this static member, which has the same instance id.
-    Of(MemberId),
+    Replaces(MemberId),
 }
 
 /// The member id and instance id in a classic protocol request.
-pub(super) struct Named<'a> {
+pub(super) struct ClassicMemberIdentity<'a> {
     pub(super) member: &'a str,
     pub(super) instance: Option<&'a str>,
 }
 
 impl ConsumerGroup {
     /// Determines the slot of the member that sent a heartbeat.
-    pub(super) fn seat_of(
+    pub(super) fn slot_of(
         &self,
         id: &MemberId,
         body: &ConsumerGroupHeartbeatRequest,
         owned: Option<&Assignment>,
-    ) -> Result<Seat, Refusal> {
+    ) -> Result<MemberSlot, ConsumerGroupError> {
         let epoch = GroupEpoch(body.member_epoch);
         let Some(instance) = body.instance_id.as_deref() else {
-            return self.own_seat(id, epoch, owned);
+            return self.own_slot(id, epoch, owned);
         };
-        match self.ledger.static_member(instance) {
+        match self.store.static_member(instance) {
             Some(holder) if holder != id && epoch == GroupEpoch::JOINING && self.has_member(id.as_str()) => {
-                Err(Refusal::new(
+                Err(ConsumerGroupError::new(
                     ErrorCode::InvalidRequest,
                     format!("Instance {instance} belongs to member {holder}, and {id} is another member."),
                 ))
             }
             Some(holder) if epoch == GroupEpoch::JOINING => {
-                let speaks_classic = self
-                    .ledger
+                let uses_classic_protocol = self
+                    .store
                     .subscription(holder.as_str())
                     .is_some_and(|holder| holder.classic.is_some());
-                let is_away = self.ledger.current(holder.as_str()).epoch == GroupEpoch::AWAY;
-                if speaks_classic || is_away {
-                    Ok(Seat::Of(holder.clone()))
+                let is_away = self.store.current(holder.as_str()).epoch == GroupEpoch::STATIC_LEAVING;
+                if uses_classic_protocol || is_away {
+                    Ok(MemberSlot::Replaces(holder.clone()))
                 } else if holder == id {
                     // The response to its join was lost, or it was fenced and is rejoining.
-                    Ok(Seat::Own)
+                    Ok(MemberSlot::Existing)
                 } else {
-                    Err(Refusal::new(
+                    Err(ConsumerGroupError::new(
                         ErrorCode::UnreleasedInstanceId,
                         format!("Instance {instance} belongs to member {holder}, which has not left."),
                     ))
                 }
             }
-            Some(holder) if holder != id => Err(Refusal::fenced_instance(instance)),
-            None if epoch != GroupEpoch::JOINING => Err(Refusal::new(
+            Some(holder) if holder != id => Err(ConsumerGroupError::fenced_instance(instance)),
+            None if epoch != GroupEpoch::JOINING => Err(ConsumerGroupError::new(
                 ErrorCode::UnknownMemberId,
                 format!("Instance {instance} is not a member of the group."),
             )),
-            Some(_) | None => self.own_seat(id, epoch, owned),
+            Some(_) | None => self.own_slot(id, epoch, owned),
         }
     }
 
-    fn own_seat(
+    fn own_slot(
         &self,
         id: &MemberId,
         epoch: GroupEpoch,
         owned: Option<&Assignment>,
-    ) -> Result<Seat, Refusal> {
+    ) -> Result<MemberSlot, ConsumerGroupError> {
         if self.has_member(id.as_str()) {
             // A joining member has abandoned all its partitions, whatever its recorded epoch. It may have been fenced,
             // and need not wait for its own session to expire (KAFKA-19233).
             if epoch == GroupEpoch::JOINING {
-                return Ok(Seat::Own);
+                return Ok(MemberSlot::Existing);
             }
-            check_epoch(&self.ledger.current(id.as_str()), epoch, owned)?;
-            Ok(Seat::Own)
+            check_epoch(&self.store.current(id.as_str()), epoch, owned)?;
+            Ok(MemberSlot::Existing)
         } else if epoch == GroupEpoch::JOINING {
-            Ok(Seat::New)
+            Ok(MemberSlot::New)
         } else {
-            Err(Refusal::unknown_member(id.as_str()))
+            Err(ConsumerGroupError::unknown_member(id.as_str()))
         }
     }
 
     /// Looks up the member that sent a classic protocol request. Fails if it is unknown or fenced.
-    pub(super) fn named(&self, named: &Named<'_>) -> Result<MemberId, Refusal> {
-        let unknown = || Refusal::unknown_member(named.member);
+    pub(super) fn named(&self, named: &ClassicMemberIdentity<'_>) -> Result<MemberId, ConsumerGroupError> {
+        let unknown = || ConsumerGroupError::unknown_member(named.member);
         if let Some(instance) = named.instance {
-            let holder = self.ledger.static_member(instance).ok_or_else(unknown)?;
+            let holder = self.store.static_member(instance).ok_or_else(unknown)?;
             if holder.as_str() != named.member {
-                return Err(Refusal::fenced_instance(instance));
+                return Err(ConsumerGroupError::fenced_instance(instance));
             }
         }
         if self.has_member(named.member) {
@@ -117,7 +117,7 @@ fn check_epoch(
     current: &CurrentAssignment,
     received: GroupEpoch,
     owned: Option<&Assignment>,
-) -> Result<(), Refusal> {
+) -> Result<(), ConsumerGroupError> {
     let owns_its_own = || {
         owned.is_some_and(|owned| {
             owned.iter().all(|(topic, partitions)| {
@@ -132,7 +132,7 @@ fn check_epoch(
     if received == current.epoch || comes_from_before && owns_its_own() {
         return Ok(());
     }
-    Err(Refusal::new(
+    Err(ConsumerGroupError::new(
         ErrorCode::FencedMemberEpoch,
         format!(
             "The member is in epoch {} and named epoch {received}. It must abandon all its partitions and rejoin.",
