@@ -17,16 +17,16 @@ pub enum WireError {
     #[error("the record ends in the middle of a field")]
     Truncated,
     /// A length is negative or too large.
-    #[error("a length in the record is impossible")]
+    #[error("the record has an invalid length field")]
     Length,
     /// A non-nullable field is null.
-    #[error("a field that cannot be null is")]
+    #[error("a non-nullable field in the record is null")]
     Null,
     /// A string is not valid UTF-8.
     #[error("a string in the record is not UTF-8")]
     Utf8,
     /// There are bytes after the last field.
-    #[error("the record goes on after its last field")]
+    #[error("the record has trailing bytes after its last field")]
     LeftOver,
 }
 
@@ -227,14 +227,14 @@ impl Writer {
 
     /// Writes a compact length, which is stored as the length plus one.
     fn compact_length(&mut self, length: usize) {
-        self.varint(u32::try_from(length + 1).expect("a frame is smaller"));
+        self.varint(u32::try_from(length + 1).expect("lengths are bounded by the request size"));
     }
 
     pub(crate) fn string(&mut self, text: &str) {
         if self.flexible {
             self.compact_length(text.len());
         } else {
-            self.i16(i16::try_from(text.len()).expect("longer strings are refused where they come in"));
+            self.i16(i16::try_from(text.len()).expect("longer strings are rejected when they are received"));
         }
         self.written.extend(text.as_bytes());
     }
@@ -266,7 +266,7 @@ impl Writer {
         if self.flexible {
             self.compact_length(count);
         } else {
-            self.i32(i32::try_from(count).expect("a frame is smaller"));
+            self.i32(i32::try_from(count).expect("lengths are bounded by the request size"));
         }
     }
 
@@ -294,7 +294,7 @@ impl Writer {
         };
         content(&mut field);
         self.varint(tag);
-        self.varint(u32::try_from(field.written.len()).expect("a frame is smaller"));
+        self.varint(u32::try_from(field.written.len()).expect("lengths are bounded by the request size"));
         self.written.extend(field.written);
     }
 

@@ -26,13 +26,15 @@ const READ_RETRY_DELAY: Duration = Duration::from_millis(10);
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LoadError {
     /// This broker no longer leads the partition in this epoch.
-    #[error("this broker does not lead the partition any more")]
+    #[error("this broker is no longer the partition's leader")]
     Lost,
     /// The log cannot be read now.
     #[error("the log cannot be read: {0}")]
     Read(#[from] ReadRefused),
     /// Records from earlier leaders were not committed in time.
-    #[error("the log ends at {end}, and is committed up to {high_watermark}")]
+    #[error(
+        "timed out waiting for the high watermark ({high_watermark}) to reach the log end offset ({end})"
+    )]
     Uncommitted {
         /// The log end offset.
         end: Offset,
@@ -40,7 +42,7 @@ pub(super) enum LoadError {
         high_watermark: Offset,
     },
     /// The data passed its checksums but cannot be split into batches.
-    #[error("batches after offset {after} cannot be told apart: {error}")]
+    #[error("cannot parse the batches from offset {after} on: {error}")]
     Batches {
         /// The offset up to which the log was replayed.
         after: Offset,
@@ -48,7 +50,7 @@ pub(super) enum LoadError {
         error: BatchError,
     },
     /// The replay panicked.
-    #[error("replaying failed: {0}")]
+    #[error("replaying the log failed: {0}")]
     Panicked(#[from] tokio::task::JoinError),
 }
 
@@ -108,7 +110,7 @@ pub(super) async fn load<S: Shard>(
                     loaded.skipped += 1;
                     tracing::error!(
                         partition = %partition.tp().partition, %from, up_to = %next,
-                        "damaged batches of {} are skipped", S::TOPIC
+                        "skipping damaged batches of {}; their records are lost", S::TOPIC
                     );
                     from = next;
                     tokio::task::yield_now().await;
@@ -236,7 +238,7 @@ impl<S: Shard> LoadedShard<S> {
             self.skipped += 1;
             tracing::error!(
                 partition = %partition.tp().partition, batch = %header.base_offset, %error,
-                "the rest of a batch of {} is skipped", S::TOPIC
+                "skipping the rest of an unreadable batch of {}", S::TOPIC
             );
         }
     }
@@ -266,7 +268,7 @@ impl<S: Shard> LoadedShard<S> {
                     tracing::error!(
                         partition = %partition.tp().partition,
                         offset = %record.offset, %error,
-                        "a record of {} is skipped", S::TOPIC
+                        "skipping an unreadable record of {}", S::TOPIC
                     );
                 }
             }

@@ -67,7 +67,7 @@ pub struct Command<O> {
 /// The records must be appended in order. The records of one event go into one batch if they fit, and span several
 /// batches otherwise.
 #[derive(Clone, Debug)]
-#[must_use = "records are lost, and clients wait for ever"]
+#[must_use = "dropping an outcome loses its records and leaves clients waiting forever"]
 pub struct Outcome<R, O = Infallible> {
     /// The records to append, in this order, after those of earlier outcomes.
     pub records: Vec<CoordinatorRecord>,

@@ -221,7 +221,7 @@ where
             if matches!(told, Err(mpsc::error::TrySendError::Full(_))) {
                 tracing::warn!(
                     partition = %shard.tp.partition,
-                    "what is kept about deleted topics stays until it expires: the shard has too much to do"
+                    "the coordinator's queue is full; offsets of deleted topics are kept until they expire"
                 );
             }
         }

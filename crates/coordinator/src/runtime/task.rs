@@ -128,7 +128,7 @@ impl<S: Shard> ShardTask<S> {
         self.serving.store(false, Ordering::Release);
         tracing::info!(
         topic = S::TOPIC, partition = %self.index(), epoch = %self.epoch,
-        "not coordinating any more"
+        "stopped coordinating this partition"
         );
         // Dropping the queue fails the remaining requests with NOT_COORDINATOR.
     }
@@ -149,7 +149,7 @@ impl<S: Shard> ShardTask<S> {
                     tracing::info!(
                         topic = S::TOPIC, partition = %self.index(), epoch = %self.epoch,
                         records = loaded.records, skipped = loaded.skipped,
-                        took_ms = took.as_millis() as u64, "coordinating"
+                        took_ms = took.as_millis() as u64, "loaded the coordinator; now coordinating this partition"
                     );
                     load_again.reset();
                     self.writes.loaded(Instant::now());
@@ -159,11 +159,11 @@ impl<S: Shard> ShardTask<S> {
                     match end {
                         StopReason::Lost => return,
                         StopReason::Failed(error) => {
-                            let rest = self.writes.begin(error, Instant::now());
+                            let pause = self.writes.begin(error, Instant::now());
                             tracing::warn!(
                                 topic = S::TOPIC, partition = %self.index(), %error,
-                                rest_ms = rest.as_millis() as u64,
-                                "the coordinator loads again, and writes rest: a batch was not appended"
+                                pause_ms = pause.as_millis() as u64,
+                                "append failed; reloading the coordinator and pausing writes"
                             );
                             self.reject_queued(journal::code_of(error));
                             continue;
@@ -173,7 +173,7 @@ impl<S: Shard> ShardTask<S> {
                 Err(LoadError::Lost) => return,
                 Err(error) => {
                     tracing::error!(
-                    topic = S::TOPIC, partition = %self.index(), %error, "the coordinator cannot load yet"
+                    topic = S::TOPIC, partition = %self.index(), %error, "failed to load the coordinator; retrying"
                     );
                 }
             }
@@ -331,7 +331,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
                     // Remember the topics until their tombstones are written.
                     self.task.deleted_topics.extend(topics);
                 }
-                (Job::EndTransaction { .. }, _) => unreachable!("such a job ends the round"),
+                (Job::EndTransaction { .. }, _) => unreachable!("transactional jobs end the round"),
                 (Job::Request { request, reply }, Err(refused)) if S::may_write(&request) => {
                     reject::<S>(reply, journal::code_of(refused));
                 }

@@ -82,7 +82,7 @@ impl TransactionShard {
             let Some(known) = self.transactions.get(&id) else {
                 continue;
             };
-            tracing::info!(transactional_id = %id, producer = %known.producer, "a transaction took too long");
+            tracing::info!(transactional_id = %id, producer = %known.producer, "aborting a transaction that took too long and exceeded its timeout");
             outcome.begin_event();
             // The client may continue, because no other instance has fenced it.
             let aborted = self.abort_by_coordinator(known, InitRequester::Current, now);

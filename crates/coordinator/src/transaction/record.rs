@@ -28,19 +28,19 @@ pub enum RecordError {
     #[error(transparent)]
     Wire(#[from] WireError),
     /// The key version is unknown to this broker.
-    #[error("records with keys of version {0} are not supported")]
+    #[error("unsupported record key version {0}")]
     Key(i16),
     /// The value version is invalid or newer than this broker.
-    #[error("values of version {0} are not supported")]
+    #[error("unsupported record value version {0}")]
     Value(i16),
     /// The transaction status is invalid.
-    #[error("the record has a status {0}")]
+    #[error("invalid transaction status {0} in the record")]
     Status(i8),
     /// The producer epoch is negative.
-    #[error("the record has a producer epoch {0}")]
+    #[error("invalid producer epoch {0} in the record")]
     Epoch(i16),
     /// The partition index is negative.
-    #[error("the record has a partition {0}")]
+    #[error("invalid partition {0} in the record")]
     Partition(i32),
     /// The topic name is invalid.
     #[error(transparent)]

@@ -194,11 +194,11 @@ impl Transaction {
             } else {
                 now == Producer::first(now.id)
             },
-            "epochs never fall: {now} after {before}"
+            "the producer epoch must not decrease: {now} after {before}"
         );
         assert!(
             self.updated_ms > earlier.updated_ms,
-            "each change has a time of its own"
+            "each change must have a later timestamp than the previous one"
         );
         let may_follow = match self.status {
             Status::Empty | Status::Ongoing => earlier.status.ending().is_none(),

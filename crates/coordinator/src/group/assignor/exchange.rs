@@ -71,7 +71,7 @@ fn distribute(units: &mut [AssignmentUnit], now_in: impl Iterator<Item = RackInd
     });
     for (unit, rack) in came {
         let first = room[rack].keys().next().copied();
-        let first = first.expect("a rack gets as many as it gives");
+        let first = first.expect("a rack receives as many units as it gives away");
         give(unit, first, &mut room[rack]);
     }
 }

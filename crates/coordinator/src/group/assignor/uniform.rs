@@ -97,7 +97,7 @@ impl Topic {
     /// Returns the partitions with their owners. All partitions must be assigned.
     fn owned(&self) -> impl Iterator<Item = (TopicPartition, MemberIndex)> {
         self.owners.iter().enumerate().map(move |(index, owner)| {
-            let owner = owner.expect("every partition was handed out");
+            let owner = owner.expect("every partition is assigned");
             // Partition indexes in the metadata fit in 31 bits.
             ((self.id, PartitionIndex(index as i32)), owner)
         })

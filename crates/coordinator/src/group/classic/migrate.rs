@@ -183,7 +183,7 @@ impl ClassicGroup {
     /// Starts a downgraded group: writes the inherited generation, removes the `going` members and starts a rebalance.
     pub(in super::super) fn begin(&mut self, going: &[FormerConsumerMember], fx: &mut Effects<'_>) {
         let fits = self.write_generation(Some(fx.now.wall_ms), fx);
-        debug_assert!(fits, "asked before");
+        debug_assert!(fits, "the record size was checked before the downgrade");
         for former in going {
             self.remove(&former.id, fx);
         }

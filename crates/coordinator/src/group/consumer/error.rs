@@ -27,7 +27,7 @@ impl ConsumerGroupError {
     pub(super) fn fenced_instance(instance: &str) -> Self {
         Self::new(
             ErrorCode::FencedInstanceId,
-            format!("Another member has taken the place of instance {instance}."),
+            format!("The static member with instance id {instance} was fenced by another member."),
         )
     }
 
@@ -41,7 +41,7 @@ impl ConsumerGroupError {
     pub(super) fn too_large(what: &str) -> Self {
         Self::new(
             ErrorCode::UnknownServerError,
-            format!("{what} would be larger than a record of the offsets topic may be."),
+            format!("{what} would exceed the maximum record size of __consumer_offsets."),
         )
     }
 }

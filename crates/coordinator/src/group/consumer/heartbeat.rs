@@ -208,7 +208,9 @@ impl ConsumerGroup {
         });
         let member = ConsumerChange::Member(id.clone(), Some(Arc::new(said)));
         if !self.fits(&member, fx) {
-            return Err(ConsumerGroupError::too_large("What the member says of itself"));
+            return Err(ConsumerGroupError::too_large(
+                "The member's metadata and subscription",
+            ));
         }
         match slot {
             MemberSlot::New | MemberSlot::Existing => self.write(member, fx),

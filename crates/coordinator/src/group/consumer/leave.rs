@@ -33,7 +33,7 @@ impl ConsumerGroup {
         if let Some(instance) = body.instance_id.as_deref() {
             match self.store.static_member(instance) {
                 None => {
-                    let why = format!("Instance {instance} is not a member of the group.");
+                    let why = format!("The group has no member with instance id {instance}.");
                     return Err(ConsumerGroupError::new(ErrorCode::UnknownMemberId, why));
                 }
                 Some(holder) if *holder != id => return Err(ConsumerGroupError::fenced_instance(instance)),

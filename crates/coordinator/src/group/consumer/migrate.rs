@@ -103,7 +103,9 @@ impl GroupEntry {
                     changes.extend(inherited(id, group.generation(), former_members));
                 }
                 if batch_bytes(&changes) > fx.config.max_records_bytes {
-                    return Err(ConsumerGroupError::too_large("What the classic group leaves"));
+                    return Err(ConsumerGroupError::too_large(
+                        "The records for upgrading the classic group",
+                    ));
                 }
             }
             group.dissolve(fx);
@@ -117,7 +119,7 @@ impl GroupEntry {
         }
         match &mut self.group {
             Group::Consumer(group) => Ok(group),
-            Group::Classic(_) => unreachable!("it has just become a consumer group"),
+            Group::Classic(_) => unreachable!("the group was just upgraded"),
         }
     }
 
@@ -178,8 +180,8 @@ fn former_members(
         let reason = match reason {
             UpgradeError::Malformed => "the embedded consumer protocol of a member is malformed",
             UpgradeError::CustomAssignor => {
-                "its assignor tells members more than their partitions, which would be lost; switch to \
-                 another one first"
+                "its assignor sends user data, which the consumer protocol cannot carry; switch to \
+                 another assignor first"
             }
         };
         let why = format!("Cannot upgrade the classic group {id}: {reason}.");

@@ -74,7 +74,9 @@ pub(in super::super) fn fresh(
     let pattern: Arc<str> = pattern.into();
     let change = ConsumerChange::Pattern(pattern.clone(), Some(resolved.clone()));
     if Change::Consumer(id.clone(), change).encode().size() > fx.config.max_records_bytes {
-        let why = format!("SubscribedTopicRegex `{pattern}` matches more topics than can be written down.");
+        let why = format!(
+            "SubscribedTopicRegex `{pattern}` matches too many topics to fit in a record. Use a narrower expression."
+        );
         return Err(refused(why));
     }
     Ok(Some(NewPattern {

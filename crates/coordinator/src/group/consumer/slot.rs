@@ -43,7 +43,9 @@ impl ConsumerGroup {
             Some(holder) if holder != id && epoch == GroupEpoch::JOINING && self.has_member(id.as_str()) => {
                 Err(ConsumerGroupError::new(
                     ErrorCode::InvalidRequest,
-                    format!("Instance {instance} belongs to member {holder}, and {id} is another member."),
+                    format!(
+                        "Member {id} cannot take instance id {instance}, which belongs to member {holder}."
+                    ),
                 ))
             }
             Some(holder) if epoch == GroupEpoch::JOINING => {
@@ -60,14 +62,16 @@ impl ConsumerGroup {
                 } else {
                     Err(ConsumerGroupError::new(
                         ErrorCode::UnreleasedInstanceId,
-                        format!("Instance {instance} belongs to member {holder}, which has not left."),
+                        format!(
+                            "Instance id {instance} is still in use by member {holder}, which must leave first."
+                        ),
                     ))
                 }
             }
             Some(holder) if holder != id => Err(ConsumerGroupError::fenced_instance(instance)),
             None if epoch != GroupEpoch::JOINING => Err(ConsumerGroupError::new(
                 ErrorCode::UnknownMemberId,
-                format!("Instance {instance} is not a member of the group."),
+                format!("The group has no member with instance id {instance}."),
             )),
             Some(_) | None => self.own_slot(id, epoch, owned),
         }
@@ -135,7 +139,7 @@ fn check_epoch(
     Err(ConsumerGroupError::new(
         ErrorCode::FencedMemberEpoch,
         format!(
-            "The member is in epoch {} and named epoch {received}. It must abandon all its partitions and rejoin.",
+            "The member sent epoch {received}, but its epoch is {}. It must abandon all its partitions and rejoin.",
             current.epoch
         ),
     ))

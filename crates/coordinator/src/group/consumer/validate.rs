@@ -74,7 +74,7 @@ pub(in super::super) fn refuse(
     let names: usize = names.map(|name| name.len() + 1).sum();
     let owned: usize = owned.map(|topic| 16 + 4 * topic.partitions.len()).sum();
     if names.max(owned) > config.max_records_bytes {
-        return invalid("The request names more topics or partitions than a member can have.");
+        return invalid("The request lists too many topics or partitions to fit in a record.");
     }
     let assignor = body.server_assignor.as_deref()?;
     if config

@@ -33,10 +33,10 @@ pub enum RecordError {
     #[error(transparent)]
     Wire(#[from] WireError),
     /// The record type is unknown to this broker. Kafka also skips such records.
-    #[error("records with keys of version {0} are not supported")]
+    #[error("unsupported record key version {0}")]
     UnsupportedKey(i16),
     /// The value version is invalid or newer than this broker.
-    #[error("version {version} of the values under keys of version {key} is not supported")]
+    #[error("unsupported record value version {version} for key version {key}")]
     UnsupportedValue {
         /// The version of the key.
         key: i16,
@@ -44,13 +44,13 @@ pub enum RecordError {
         version: i16,
     },
     /// The group has a duplicate member id or instance id, or has members but no protocol.
-    #[error("the group in the record contradicts itself")]
+    #[error("the group record has a duplicate member, or has members but no protocol")]
     Inconsistent,
     /// The group epoch or member epoch is invalid.
-    #[error("the record has an epoch {0}")]
+    #[error("invalid epoch {0} in the record")]
     Epoch(i32),
     /// The partition index is negative.
-    #[error("the record has a partition {0}")]
+    #[error("invalid partition {0} in the record")]
     Partition(i32),
 }
 

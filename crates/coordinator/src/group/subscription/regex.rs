@@ -35,14 +35,14 @@ pub enum PatternError {
         why: String,
     },
     /// The pattern is too long.
-    #[error("SubscribedTopicRegex is too long: it has {bytes} bytes, and may have {TEXT_BYTES}.")]
+    #[error("SubscribedTopicRegex is too long: it has {bytes} bytes, and the maximum is {TEXT_BYTES}.")]
     TooLong {
         /// The pattern's length in bytes.
         bytes: usize,
     },
     /// The expression would take too much memory.
     #[error(
-        "SubscribedTopicRegex `{pattern}` is too large: compiled it would take more than {COMPILED_BYTES} bytes."
+        "SubscribedTopicRegex `{pattern}` is too large: its compiled form exceeds {COMPILED_BYTES} bytes."
     )]
     TooLarge {
         /// The pattern.

@@ -64,9 +64,11 @@ impl<S: Shard> ServingShard<'_, S> {
                         reject::<S>(reply, journal::code_of(refused));
                         None
                     }
-                    (None, Ok(())) => unreachable!("it is of no transaction"),
+                    (None, Ok(())) => unreachable!("only transactional jobs are taken here"),
                 },
-                Job::TopicsDeleted(_) | Job::Inspect(_) => unreachable!("it is of no transaction"),
+                Job::TopicsDeleted(_) | Job::Inspect(_) => {
+                    unreachable!("only transactional jobs are taken here")
+                }
             };
             appending.extend(queued);
         }
@@ -147,7 +149,7 @@ impl<S: Shard> ServingShard<'_, S> {
                 value: record.value.as_deref(),
             });
             if let Err(error) = replayed {
-                tracing::error!(partition = %self.task.index(), %offset, %error, "a shard cannot read what it wrote");
+                tracing::error!(partition = %self.task.index(), %offset, %error, "the coordinator failed to replay its own record");
             }
             offset = offset.next();
         }
