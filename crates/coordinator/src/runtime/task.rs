@@ -1,10 +1,10 @@
 //! The task for one partition of an internal topic. It loads the shard and then serves requests in rounds.
 //!
 //! ```text
-//!   handlers ──▶ queue ──▶ round: everything that is there ──▶ one batch ──▶ the log
-//!                             │ answers that tell nothing new                 │ high watermark
+//!   handlers ──▶ queue ──▶ round: all the queued requests  ──▶ one batch ──▶ the log
+//!                             │ responses that need no commit                 │ high watermark
 //!                             ▼                                               ▼
-//!                          at once                              answers that waited for it
+//!                          at once                             responses that waited for it
 //! ```
 //! The shard changes its state before the records are committed, so the next round is processed while the previous
 //! batch is being replicated. A failed append invalidates that state: the shard is dropped and reloaded, and writes are

@@ -1,13 +1,13 @@
 //! Reconciliation: moving a member from its current assignment to its target assignment, one heartbeat at a time.
 //!
 //! ```text
-//!                    the target takes something away
+//!                    the target revokes partitions
 //!      STABLE ─────────────────────────────────────▶ UNREVOKED_PARTITIONS
 //!       ▲ ▲ │                                          │        │
-//!       │ │ │ others still hold what it is to have     │        │ it says that it gave up
-//!       │ │ └──────────────▶ UNRELEASED_PARTITIONS ◀───┘        │ what it was to
+//!       │ │ │ others still hold its new partitions     │        │ it acknowledges
+//!       │ │ └──────────────▶ UNRELEASED_PARTITIONS ◀───┘        │ the revocation
 //!       │ │                        │                            │
-//!       │ └────────────────────────┘ they have given it up      │
+//!       │ └────────────────────────┘ they have released them    │
 //!       └───────────────────────────────────────────────────────┘
 //! ```
 //! A member that must revoke partitions stays in its epoch until it has done so. A member that only waits for others is
