@@ -45,7 +45,7 @@ impl GroupRequestHandler<'_> {
         fresh_member_id: Uuid,
     ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
         let caller = self.caller;
-        if let Some(refusal) = consumer::refuse(caller.api_version, body, &self.shard.config) {
+        if let Some(refusal) = consumer::validation_error(caller.api_version, body, &self.shard.config) {
             return Err(refusal);
         }
         let beat = HeartbeatContext {

@@ -44,7 +44,7 @@ impl GroupShard {
     /// parked.
     pub fn handle(&mut self, now: Now, caller: &Caller, token: ReplyToken, request: GroupRequest) -> Outcome {
         let mut outcome = Outcome::default();
-        let refusal = record_bounds::refuse(&request, caller, &self.config);
+        let refusal = record_bounds::validation_error(&request, caller, &self.config);
         let mut handling = GroupRequestHandler {
             shard: self,
             now,
@@ -217,18 +217,18 @@ impl GroupRequestHandler<'_> {
             Some((entry, mut fx)) => match &mut entry.group {
                 Group::Classic(group) => group.leave(version, token, body, &mut fx),
                 Group::Consumer(group) => {
-                    let ClassicLeave { leaving, told } = group.leave_classic(version, body);
+                    let ClassicLeave { leaving, results } = group.leave_classic(version, body);
                     if !leaving.is_empty() {
                         entry.remove_members(&leaving, &mut fx);
                     }
-                    fx.respond_after_commit(token, classic::left(version, told));
+                    fx.respond_after_commit(token, classic::leave_response(version, results));
                 }
             },
             None => {
                 let unknown = classic::leaving(version, body)
                     .into_iter()
                     .map(|member| (member, ErrorCode::UnknownMemberId));
-                let reply = classic::left(version, unknown.collect());
+                let reply = classic::leave_response(version, unknown.collect());
                 self.respond_after_commit(reply);
             }
         }

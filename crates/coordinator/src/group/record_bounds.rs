@@ -21,7 +21,11 @@ const PROTOCOLS_MAX: usize = 256;
 const FRAMING: usize = 64;
 
 /// Returns the error for a request that is invalid in any group, or `None` if it is valid.
-pub(super) fn refuse(request: &GroupRequest, caller: &Caller, config: &GroupConfig) -> Option<ErrorCode> {
+pub(super) fn validation_error(
+    request: &GroupRequest,
+    caller: &Caller,
+    config: &GroupConfig,
+) -> Option<ErrorCode> {
     let group_id = request.group_id().unwrap_or_default();
     if !fits(group_id) || group_id.is_empty() && needs_group_id(request) {
         return Some(ErrorCode::InvalidGroupId);

@@ -160,7 +160,7 @@ impl GroupRequest {
     /// Builds a response that rejects the whole request, in the format of `api_version` and with an error code that
     /// clients handle for this API.
     pub fn refused(&self, api_version: i16, error: ErrorCode) -> GroupReply {
-        let error = self.understood(error);
+        let error = self.client_error_code(error);
         match self {
             Self::Join { body, .. } => replies::join_error(api_version, body.member_id.clone(), error),
             Self::Sync(_) => replies::sync_error(error),
@@ -179,7 +179,7 @@ impl GroupRequest {
     }
 
     /// Maps `error` to a code that clients handle for this API.
-    fn understood(&self, error: ErrorCode) -> ErrorCode {
+    fn client_error_code(&self, error: ErrorCode) -> ErrorCode {
         match (self, error) {
             // As in Kafka, members keep their assignments while the coordinator loads.
             (Self::Heartbeat(_), ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,

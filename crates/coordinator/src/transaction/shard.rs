@@ -107,7 +107,7 @@ impl TransactionShard {
     }
 
     fn reply(&mut self, now: Now, request: TransactionRequest, outcome: &mut Outcome) -> (Reply, Barrier) {
-        if let Some(refused) = self.refuse(&request) {
+        if let Some(refused) = self.validation_error(&request) {
             return (Err(refused), Barrier::Now);
         }
         let (id, step) = match request {
@@ -151,7 +151,7 @@ impl TransactionShard {
     }
 
     /// Returns the error for a request that is invalid in any state, or `None` if it is valid.
-    fn refuse(&self, request: &TransactionRequest) -> Option<ErrorCode> {
+    fn validation_error(&self, request: &TransactionRequest) -> Option<ErrorCode> {
         let id = match request {
             TransactionRequest::Initialize(request) => &request.transactional_id,
             TransactionRequest::Add(request) => &request.transactional_id,

@@ -34,7 +34,7 @@ pub(in super::super) struct JoinContext<'a> {
 }
 
 impl JoinContext<'_> {
-    fn refuse(&self, member_id: &str, error: ErrorCode, fx: &mut Effects<'_>) {
+    fn reject(&self, member_id: &str, error: ErrorCode, fx: &mut Effects<'_>) {
         let version = self.caller.api_version;
         let reply = replies::join_error(version, super::wire(member_id), error);
         fx.respond_now(self.token, reply);
@@ -71,9 +71,9 @@ impl ClassicGroup {
         let member_id = join.body.member_id.as_str();
         if !self.has_room_for(member_id, fx.config.group_max_size) {
             self.remove_rejected(member_id, fx);
-            join.refuse("", ErrorCode::GroupMaxSizeReached, fx);
+            join.reject("", ErrorCode::GroupMaxSizeReached, fx);
         } else if !self.supports(join.body) {
-            join.refuse(member_id, ErrorCode::InconsistentGroupProtocol, fx);
+            join.reject(member_id, ErrorCode::InconsistentGroupProtocol, fx);
         } else if member_id.is_empty() {
             self.join_new_member(join, fx);
         } else {
@@ -101,7 +101,7 @@ impl ClassicGroup {
         } else if join.requires_member_id() {
             let timeout = super::member::timeout(join.body.session_timeout_ms);
             fx.start_session(&self.id, &fresh, timeout);
-            join.refuse(fresh.as_str(), ErrorCode::MemberIdRequired, fx);
+            join.reject(fresh.as_str(), ErrorCode::MemberIdRequired, fx);
             self.pending.insert(fresh);
         } else {
             self.add_joining(join, fresh, fx);
@@ -118,7 +118,7 @@ impl ClassicGroup {
             return;
         }
         if let Err(error) = self.check_member(member_id.as_str(), instance_id) {
-            join.refuse(member_id.as_str(), error, fx);
+            join.reject(member_id.as_str(), error, fx);
             return;
         }
         let same = self
@@ -137,7 +137,7 @@ impl ClassicGroup {
                 self.update(&member_id, join.body, join.parked(), fx);
                 self.rebalance(fx);
             }
-            State::Empty => join.refuse(member_id.as_str(), ErrorCode::UnknownMemberId, fx),
+            State::Empty => join.reject(member_id.as_str(), ErrorCode::UnknownMemberId, fx),
         }
     }
 

@@ -26,7 +26,10 @@ pub(in super::super) fn leaving(api_version: i16, body: &LeaveGroupRequest) -> V
 }
 
 /// Builds the LeaveGroup response for this version from the per-member results.
-pub(in super::super) fn left(api_version: i16, members: Vec<(MemberIdentity, ErrorCode)>) -> GroupReply {
+pub(in super::super) fn leave_response(
+    api_version: i16,
+    members: Vec<(MemberIdentity, ErrorCode)>,
+) -> GroupReply {
     let reply = LeaveGroupResponse::default();
     GroupReply::Leave(if api_version >= BATCHED {
         let members = members.into_iter().map(|(member, error)| {
@@ -57,7 +60,7 @@ impl ClassicGroup {
             anyone |= error == ErrorCode::None;
             (member, error)
         });
-        let reply = left(api_version, members.collect());
+        let reply = leave_response(api_version, members.collect());
         if anyone {
             match self.state {
                 State::Stable | State::CompletingRebalance => self.prepare_rebalance(fx),

@@ -30,7 +30,7 @@ pub(in super::super) enum UpgradeError {
 #[derive(Clone, Debug)]
 pub(in super::super) struct FormerConsumerMember {
     pub(in super::super) id: MemberId,
-    pub(in super::super) said: Arc<MemberSubscription>,
+    pub(in super::super) member_info: Arc<MemberSubscription>,
     /// The session timeout, in milliseconds.
     pub(in super::super) session_timeout_ms: i32,
     /// The member's current assignment, encoded in the embedded consumer protocol.
@@ -42,10 +42,10 @@ impl FormerConsumerMember {
     fn member(&self, protocols: Vec<SupportedProtocol>) -> Member {
         Member {
             id: self.id.clone(),
-            instance_id: self.said.instance_id.clone(),
-            client_id: self.said.client_id.clone(),
-            client_host: self.said.client_host.clone(),
-            rebalance_timeout_ms: self.said.rebalance_timeout_ms,
+            instance_id: self.member_info.instance_id.clone(),
+            client_id: self.member_info.client_id.clone(),
+            client_host: self.member_info.client_host.clone(),
+            rebalance_timeout_ms: self.member_info.rebalance_timeout_ms,
             session_timeout_ms: self.session_timeout_ms,
             protocols,
             assignment: self.assignment.clone(),
@@ -109,8 +109,8 @@ impl ClassicGroup {
             .protocols
             .iter()
             .find(|known| agreed.is_some_and(|agreed| *known.name == *agreed));
-        let said = agreed.or_else(|| member.protocols.first());
-        let subscription = said.and_then(|said| Subscription::read(&said.metadata));
+        let member_info = agreed.or_else(|| member.protocols.first());
+        let subscription = member_info.and_then(|member_info| Subscription::read(&member_info.metadata));
         let subscription = subscription.ok_or(UpgradeError::Malformed)?;
         let assigned = embedded::read_assignment(&member.assignment).ok_or(UpgradeError::Malformed)?;
         // Server-side assignments have no user data, so an assignor that expects it (such as the one in Kafka Streams)
@@ -120,7 +120,7 @@ impl ClassicGroup {
         }
         let former = FormerClassicMember {
             member: member.id.clone(),
-            said: MemberSubscription {
+            member_info: MemberSubscription {
                 instance_id: member.instance_id.clone(),
                 rack_id: subscription.rack,
                 client_id: member.client_id.clone(),
@@ -163,7 +163,7 @@ impl ClassicGroup {
         group.generation = generation;
         group.protocol_type = Some(CONSUMER.into());
         for former in staying {
-            let protocols = former.said.classic.as_ref();
+            let protocols = former.member_info.classic.as_ref();
             let protocols = protocols.map_or_else(Vec::new, |classic| classic.protocols.clone());
             group.add(former.member(protocols));
         }
@@ -171,7 +171,7 @@ impl ClassicGroup {
         for former in going {
             let protocol = group.protocol.iter().map(|name| SupportedProtocol {
                 name: name.clone(),
-                metadata: Subscription::write(&former.said.topics),
+                metadata: Subscription::write(&former.member_info.topics),
             });
             let protocols = protocol.collect();
             group.add(former.member(protocols));

@@ -39,7 +39,7 @@ use protocol::ErrorCode;
 use self::member::Member;
 pub(super) use self::{
     join::JoinContext,
-    leave::{leaving, left},
+    leave::{leave_response, leaving},
     member::supported,
     migrate::{FormerConsumerMember, UpgradeError},
 };

@@ -38,18 +38,18 @@ use crate::group::{
 #[derive(Debug, Default)]
 pub(in super::super) struct ClassicLeave {
     pub(in super::super) leaving: Vec<MemberId>,
-    pub(in super::super) told: Vec<(MemberIdentity, ErrorCode)>,
+    pub(in super::super) results: Vec<(MemberIdentity, ErrorCode)>,
 }
 
 /// Returns a classic member's preferred protocol, which is reported to it as the group's protocol. All of a member's
 /// protocols carry the same subscription.
-fn first_protocol(said: &MemberSubscription) -> Option<&SupportedProtocol> {
-    said.classic.as_ref()?.protocols.first()
+fn first_protocol(member_info: &MemberSubscription) -> Option<&SupportedProtocol> {
+    member_info.classic.as_ref()?.protocols.first()
 }
 
 /// Returns the version of the embedded consumer protocol that a member uses.
-pub(super) fn version_of(said: &MemberSubscription) -> i16 {
-    first_protocol(said)
+pub(super) fn version_of(member_info: &MemberSubscription) -> i16 {
+    first_protocol(member_info)
         .and_then(|first| Subscription::read(&first.metadata))
         .map_or(0, |subscription| subscription.version)
 }
@@ -76,7 +76,7 @@ impl ConsumerGroup {
         if self.members() >= fx.config.consumer_group_max_size && !self.has_member(&body.member_id) {
             return Err((StrBytes::new(), ErrorCode::GroupMaxSizeReached));
         }
-        let subscription = self.understood(join).ok_or_else(|| {
+        let subscription = self.compatible_subscription(join).ok_or_else(|| {
             // Kafka reports a subscription that it cannot parse as an internal error.
             refused(ErrorCode::InconsistentGroupProtocol)
         })?;
@@ -103,7 +103,7 @@ impl ConsumerGroup {
         if slot == MemberSlot::New && !is_new_member && !owned.is_empty() && !fx.is_set(&handed_out) {
             return Err(refused(ErrorCode::UnknownMemberId));
         }
-        let said = MemberSubscription {
+        let member_info = MemberSubscription {
             instance_id: body.group_instance_id.as_deref().map(InstanceId::from),
             rack_id: subscription.rack,
             client_id: join.caller.client_id.as_str().into(),
@@ -118,8 +118,8 @@ impl ConsumerGroup {
             }),
         };
         let admitted = self
-            .check_assignment_size(&id, &slot, &said, None, fx)
-            .and_then(|()| self.admit(&id, slot, said, fx));
+            .check_assignment_size(&id, &slot, &member_info, None, fx)
+            .and_then(|()| self.admit(&id, slot, member_info, fx));
         let changed = admitted.map_err(|ConsumerGroupError { error, .. }| refused(error))?;
         fx.cancel(&handed_out);
         // Start the session first, so that the member can expire even if the rest of the request fails.
@@ -140,7 +140,7 @@ impl ConsumerGroup {
     }
 
     /// Returns a joining member's subscription, if its protocols are compatible with those of the existing members.
-    fn understood(&self, join: &JoinContext<'_>) -> Option<Subscription> {
+    fn compatible_subscription(&self, join: &JoinContext<'_>) -> Option<Subscription> {
         let body = join.body;
         if &*body.protocol_type != CONSUMER {
             return None;
@@ -162,7 +162,7 @@ impl ConsumerGroup {
 
     /// Whether a joining member's protocols are compatible with those of the existing members.
     pub(super) fn is_compatible(&self, join: &JoinContext<'_>) -> bool {
-        self.understood(join).is_some()
+        self.compatible_subscription(join).is_some()
     }
 
     fn classic_slot(
@@ -212,12 +212,12 @@ impl ConsumerGroup {
             member: &body.member_id,
             instance: body.group_instance_id.as_deref(),
         };
-        let (id, said) = self.classic_member(&named)?;
+        let (id, member_info) = self.classic_member(&named)?;
         let current = self.store.current(id.as_str());
         if current.epoch.0 != body.generation_id {
             return Err(ErrorCode::IllegalGeneration);
         }
-        let first = first_protocol(&said);
+        let first = first_protocol(&member_info);
         let differs = |theirs: &Option<StrBytes>, ours: Option<&str>| {
             theirs.as_deref().is_some_and(|theirs| Some(theirs) != ours)
         };
@@ -229,12 +229,12 @@ impl ConsumerGroup {
         // A member that must revoke partitions has already joined, and rejoins after revoking them.
         let is_behind = self.store.epoch() != current.epoch;
         if is_behind && current.state != MemberState::UnrevokedPartitions {
-            self.expect_join(&id, &said, fx);
+            self.expect_join(&id, &member_info, fx);
             return Err(ErrorCode::RebalanceInProgress);
         }
         fx.cancel(&TimerKey::MemberSync(self.id.clone(), id.clone()));
         self.start_session(&id, fx);
-        let version = version_of(&said);
+        let version = version_of(&member_info);
         Ok(embedded::write_assignment(
             version,
             &current.assigned,
@@ -252,7 +252,7 @@ impl ConsumerGroup {
             member: &body.member_id,
             instance: body.group_instance_id.as_deref(),
         };
-        let (id, said) = match self.classic_member(&named) {
+        let (id, member_info) = match self.classic_member(&named) {
             Ok(member) => member,
             Err(error) => return error,
         };
@@ -268,7 +268,7 @@ impl ConsumerGroup {
             MemberState::UnrevokedPartitions | MemberState::Unknown => true,
         };
         if has_to_join {
-            self.expect_join(&id, &said, fx);
+            self.expect_join(&id, &member_info, fx);
             ErrorCode::RebalanceInProgress
         } else {
             ErrorCode::None
@@ -292,9 +292,9 @@ impl ConsumerGroup {
     }
 
     /// Starts a member's join timer, unless it is already running.
-    fn expect_join(&self, id: &MemberId, said: &MemberSubscription, fx: &mut Effects<'_>) {
+    fn expect_join(&self, id: &MemberId, member_info: &MemberSubscription, fx: &mut Effects<'_>) {
         let key = TimerKey::MemberJoin(self.id.clone(), id.clone());
-        fx.schedule_unless_set(key, milliseconds(said.rebalance_timeout_ms));
+        fx.schedule_unless_set(key, milliseconds(member_info.rebalance_timeout_ms));
     }
 
     /// Looks up the classic member that sent a request.
@@ -303,9 +303,13 @@ impl ConsumerGroup {
         named: &ClassicMemberIdentity<'_>,
     ) -> Result<(MemberId, Arc<MemberSubscription>), ErrorCode> {
         let id = self.named(named).map_err(|refusal| refusal.error)?;
-        let said = self.store.subscription(id.as_str());
-        let said = said.filter(|said| said.classic.is_some()).cloned();
-        said.map(|said| (id, said)).ok_or(ErrorCode::UnknownMemberId)
+        let member_info = self.store.subscription(id.as_str());
+        let member_info = member_info
+            .filter(|member_info| member_info.classic.is_some())
+            .cloned();
+        member_info
+            .map(|member_info| (id, member_info))
+            .ok_or(ErrorCode::UnknownMemberId)
     }
 
     /// Validates each member of a LeaveGroup request independently. Classic members use this request to leave, and
@@ -333,14 +337,14 @@ impl ConsumerGroup {
                 Err(refusal) => refusal.error,
             };
             identity.member_id = member;
-            left.told.push((identity, error));
+            left.results.push((identity, error));
         }
         left
     }
 
     /// Whether a member exists and uses the classic protocol.
     pub(in super::super) fn uses_classic_protocol(&self, id: &MemberId) -> bool {
-        let said = self.store.subscription(id.as_str());
-        said.is_some_and(|said| said.classic.is_some())
+        let member_info = self.store.subscription(id.as_str());
+        member_info.is_some_and(|member_info| member_info.classic.is_some())
     }
 }

@@ -37,7 +37,7 @@ impl ConsumerGroup {
         let members = self
             .store
             .members()
-            .map(|(id, said)| self.describe_member(id, said, view));
+            .map(|(id, member_info)| self.describe_member(id, member_info, view));
         DescribedGroup::default()
             .with_group_id(group.clone())
             .with_group_state(StrBytes::from_static_str(self.state().name()))
@@ -47,7 +47,7 @@ impl ConsumerGroup {
             .with_members(members.collect())
     }
 
-    fn describe_member(&self, id: &MemberId, said: &MemberSubscription, view: &TopicsView) -> Member {
+    fn describe_member(&self, id: &MemberId, member_info: &MemberSubscription, view: &TopicsView) -> Member {
         let current = self.store.current(id.as_str());
         // A member owns the partitions that it must revoke until it acknowledges the revocation.
         let mut has = Assignment::new();
@@ -55,20 +55,20 @@ impl ConsumerGroup {
             has.entry(topic).or_default().insert(partition);
         }
         let target = self.store.target(id.as_str()).cloned().unwrap_or_default();
-        let topics = said.topics.iter().map(|topic| wire(topic).into());
+        let topics = member_info.topics.iter().map(|topic| wire(topic).into());
         Member::default()
             .with_member_id(id.to_wire())
-            .with_instance_id(said.instance_id.as_ref().map(InstanceId::to_wire))
-            .with_rack_id(said.rack_id.as_deref().map(wire))
+            .with_instance_id(member_info.instance_id.as_ref().map(InstanceId::to_wire))
+            .with_rack_id(member_info.rack_id.as_deref().map(wire))
             .with_member_epoch(current.epoch.0)
-            .with_client_id(wire(&said.client_id))
-            .with_client_host(wire(&said.client_host))
+            .with_client_id(wire(&member_info.client_id))
+            .with_client_host(wire(&member_info.client_host))
             .with_subscribed_topic_names(topics.collect())
             // Like Kafka, report a missing regular expression as an empty string.
-            .with_subscribed_topic_regex(Some(wire(said.pattern.as_deref().unwrap_or_default())))
+            .with_subscribed_topic_regex(Some(wire(member_info.pattern.as_deref().unwrap_or_default())))
             .with_assignment(named(&has, view))
             .with_target_assignment(named(&target, view))
-            .with_member_type(if said.classic.is_some() {
+            .with_member_type(if member_info.classic.is_some() {
                 CLASSIC_MEMBER
             } else {
                 CONSUMER_MEMBER

@@ -58,7 +58,7 @@ impl HeartbeatContext<'_> {
         let client_host = clip(&self.caller.client_host, MAX_STRING_BYTES);
         body.instance_id
             .as_deref()
-            .is_none_or(|said| Some(said) == instance)
+            .is_none_or(|member_info| Some(member_info) == instance)
             && body.rack_id.is_none()
             && body.rebalance_timeout_ms == -1
             && body.server_assignor.is_none()
@@ -70,33 +70,33 @@ impl HeartbeatContext<'_> {
     }
 
     /// Returns the member's metadata after this request. Omitted fields keep their previous values.
-    fn said(&self, before: Option<&MemberSubscription>) -> MemberSubscription {
+    fn member_info(&self, before: Option<&MemberSubscription>) -> MemberSubscription {
         let body = self.body;
-        let mut said = before.cloned().unwrap_or_default();
+        let mut member_info = before.cloned().unwrap_or_default();
         if let Some(instance) = &body.instance_id {
-            said.instance_id = Some(InstanceId::from(instance.as_str()));
+            member_info.instance_id = Some(InstanceId::from(instance.as_str()));
         }
         if let Some(rack) = &body.rack_id {
-            said.rack_id = Some(rack.as_str().into());
+            member_info.rack_id = Some(rack.as_str().into());
         }
         if body.rebalance_timeout_ms != -1 {
-            said.rebalance_timeout_ms = body.rebalance_timeout_ms;
+            member_info.rebalance_timeout_ms = body.rebalance_timeout_ms;
         }
         if let Some(assignor) = &body.server_assignor {
-            said.server_assignor = Some(assignor.as_str().into());
+            member_info.server_assignor = Some(assignor.as_str().into());
         }
         if let Some(names) = &body.subscribed_topic_names {
-            said.topics = names.iter().map(|name| Arc::from(name.as_str())).collect();
+            member_info.topics = names.iter().map(|name| Arc::from(name.as_str())).collect();
         }
         if let Some(pattern) = &body.subscribed_topic_regex {
-            said.pattern = Some(pattern.as_str())
+            member_info.pattern = Some(pattern.as_str())
                 .filter(|pattern| !pattern.is_empty())
                 .map(Arc::from);
         }
-        said.client_id = self.caller.client_id.as_str().into();
-        said.client_host = clip(&self.caller.client_host, MAX_STRING_BYTES).into();
-        said.classic = None;
-        said
+        member_info.client_id = self.caller.client_id.as_str().into();
+        member_info.client_host = clip(&self.caller.client_host, MAX_STRING_BYTES).into();
+        member_info.classic = None;
+        member_info
     }
 
     /// Whether this is a full request, which gets a full response. Members send one when they join and after an error.
@@ -137,11 +137,11 @@ impl ConsumerGroup {
         let before = before.and_then(|id| self.store.subscription(id.as_str()));
         let spoke_classic = before.is_some_and(|before| before.classic.is_some());
         let repeats = slot == MemberSlot::Existing && before.is_some_and(|before| beat.repeats(before));
-        let said = (!repeats).then(|| beat.said(before.map(AsRef::as_ref)));
-        let mut changed = match said {
-            Some(said) => {
-                self.check_assignment_size(&id, &slot, &said, fresh.as_ref(), fx)?;
-                self.admit(&id, slot, said, fx)?
+        let member_info = (!repeats).then(|| beat.member_info(before.map(AsRef::as_ref)));
+        let mut changed = match member_info {
+            Some(member_info) => {
+                self.check_assignment_size(&id, &slot, &member_info, fresh.as_ref(), fx)?;
+                self.admit(&id, slot, member_info, fx)?
             }
             None => false,
         };
@@ -191,7 +191,7 @@ impl ConsumerGroup {
         &mut self,
         id: &MemberId,
         slot: MemberSlot,
-        said: MemberSubscription,
+        member_info: MemberSubscription,
         fx: &mut Effects<'_>,
     ) -> Result<bool, ConsumerGroupError> {
         let before = match &slot {
@@ -199,14 +199,16 @@ impl ConsumerGroup {
             MemberSlot::Existing => self.store.subscription(id.as_str()),
             MemberSlot::Replaces(holder) => self.store.subscription(holder.as_str()),
         };
-        if slot == MemberSlot::Existing && before.is_some_and(|before| **before == said) {
+        if slot == MemberSlot::Existing && before.is_some_and(|before| **before == member_info) {
             return Ok(false);
         }
         // A rack change may change the member's target assignment.
         let changed = before.is_none_or(|before| {
-            before.topics != said.topics || before.pattern != said.pattern || before.rack_id != said.rack_id
+            before.topics != member_info.topics
+                || before.pattern != member_info.pattern
+                || before.rack_id != member_info.rack_id
         });
-        let member = ConsumerChange::Member(id.clone(), Some(Arc::new(said)));
+        let member = ConsumerChange::Member(id.clone(), Some(Arc::new(member_info)));
         if !self.fits(&member, fx) {
             return Err(ConsumerGroupError::too_large(
                 "The member's metadata and subscription",
@@ -292,7 +294,7 @@ mod tests {
         let instance = |id| Some(StrBytes::from_static_str(id));
         let joining = silent.clone().with_instance_id(instance("i"));
         let repeats = |client_id, body: ConsumerGroupHeartbeatRequest| {
-            let before = beat(&caller("app"), &joining).said(None);
+            let before = beat(&caller("app"), &joining).member_info(None);
             let (caller, body) = (caller(client_id), body);
             beat(&caller, &body).repeats(&before)
         };

@@ -31,7 +31,7 @@ use crate::group::{
 #[derive(Clone, Debug)]
 pub(in super::super) struct FormerClassicMember {
     pub(in super::super) member: MemberId,
-    pub(in super::super) said: MemberSubscription,
+    pub(in super::super) member_info: MemberSubscription,
     pub(in super::super) assigned: Assignment,
 }
 
@@ -54,7 +54,7 @@ fn inherited(
     let mut currents = Vec::new();
     for FormerClassicMember {
         member,
-        said,
+        member_info,
         assigned,
     } in former_members
     {
@@ -65,7 +65,10 @@ fn inherited(
             assigned: assigned.clone(),
             revoking: Assignment::new(),
         };
-        members.push(ConsumerChange::Member(member.clone(), Some(Arc::new(said))));
+        members.push(ConsumerChange::Member(
+            member.clone(),
+            Some(Arc::new(member_info)),
+        ));
         targets.push(ConsumerChange::Target(member.clone(), Some(Arc::new(assigned))));
         currents.push(ConsumerChange::Current(member, Some(Arc::new(current))));
     }
@@ -223,14 +226,14 @@ impl ConsumerGroup {
     ) -> (Vec<FormerConsumerMember>, Vec<FormerConsumerMember>) {
         self.store
             .members()
-            .map(|(id, said)| {
-                let classic = said.classic.as_ref();
+            .map(|(id, member_info)| {
+                let classic = member_info.classic.as_ref();
                 // Use the current assignment, because other members may still hold partitions of the target.
                 let current = self.store.current(id.as_str());
-                let version = classic_members::version_of(said);
+                let version = classic_members::version_of(member_info);
                 FormerConsumerMember {
                     id: id.clone(),
-                    said: said.clone(),
+                    member_info: member_info.clone(),
                     session_timeout_ms: match classic {
                         Some(classic) => classic.session_timeout_ms,
                         None => fx.config.consumer_session_timeout_of(&self.id),

@@ -49,7 +49,7 @@ pub(super) use self::{
     leave::LeaveKind,
     migrate::FormerClassicMember,
     patterns::fresh,
-    validate::refuse,
+    validate::validation_error,
 };
 
 use self::{patterns::CompiledPatterns, store::RecordStore};

@@ -98,7 +98,7 @@ impl ConsumerGroup {
     }
 
     /// Returns the ids of the existing topics that a member subscribes to.
-    fn wants(&self, member: &MemberSubscription, view: &TopicsView) -> BTreeSet<TopicId> {
+    fn subscribed_topic_ids(&self, member: &MemberSubscription, view: &TopicsView) -> BTreeSet<TopicId> {
         let pattern = member.pattern.as_ref();
         let resolved = pattern.and_then(|pattern| self.store.resolved(pattern));
         let matched = resolved.iter().flat_map(|resolved| &resolved.topics);
@@ -168,11 +168,11 @@ impl ConsumerGroup {
         &self,
         id: &MemberId,
         slot: &MemberSlot,
-        said: &MemberSubscription,
+        member_info: &MemberSubscription,
         fresh: Option<&NewPattern>,
         fx: &Effects<'_>,
     ) -> Result<(), ConsumerGroupError> {
-        let mut wanted = self.wants(said, &fx.topics.view);
+        let mut wanted = self.subscribed_topic_ids(member_info, &fx.topics.view);
         let matched = fresh.into_iter().flat_map(|fresh| &fresh.resolved.topics);
         wanted.extend(matched.filter_map(|name| Some(fx.topics.view.topic_by_name(name)?.id)));
         let topics = wanted
@@ -191,7 +191,10 @@ impl ConsumerGroup {
             tried.apply(ConsumerChange::Target(holder.clone(), None));
             tried.apply(ConsumerChange::Target(id.clone(), target));
         }
-        tried.apply(ConsumerChange::Member(id.clone(), Some(Arc::new(said.clone()))));
+        tried.apply(ConsumerChange::Member(
+            id.clone(),
+            Some(Arc::new(member_info.clone())),
+        ));
         if let Some(fresh) = fresh {
             let resolved = Some(fresh.resolved.clone());
             tried.apply(ConsumerChange::Pattern(fresh.pattern.clone(), resolved));
@@ -212,25 +215,26 @@ impl ConsumerGroup {
         let mut subscriptions: BTreeMap<(&BTreeSet<Arc<str>>, Option<&str>), usize> = BTreeMap::new();
         let mut last: Option<(&MemberSubscription, usize)> = None;
         let mut members = Vec::with_capacity(self.members());
-        for (id, said) in self.store.members() {
-            let same = last.filter(|(last, _)| last.topics == said.topics && last.pattern == said.pattern);
+        for (id, member_info) in self.store.members() {
+            let same = last
+                .filter(|(last, _)| last.topics == member_info.topics && last.pattern == member_info.pattern);
             let number = same.map_or_else(
                 || {
-                    let subscription = (&said.topics, said.pattern.as_deref());
+                    let subscription = (&member_info.topics, member_info.pattern.as_deref());
                     *subscriptions.entry(subscription).or_insert_with(|| {
-                        wanted.push(self.wants(said, view));
+                        wanted.push(self.subscribed_topic_ids(member_info, view));
                         wanted.len() - 1
                     })
                 },
                 |(_, number)| number,
             );
-            last = Some((said, number));
-            members.push((id, said, number));
+            last = Some((member_info, number));
+            members.push((id, member_info, number));
         }
-        let members = members.into_iter().map(|(id, said, topics)| MemberSpec {
+        let members = members.into_iter().map(|(id, member_info, topics)| MemberSpec {
             member: id,
-            instance: said.instance_id.as_ref(),
-            rack: said.rack_id.as_deref(),
+            instance: member_info.instance_id.as_ref(),
+            rack: member_info.rack_id.as_deref(),
             topics: &wanted[topics],
             assigned: self.store.target(id.as_str()).map_or(&NOTHING, AsRef::as_ref),
         });

@@ -13,7 +13,7 @@ use crate::group::{
 const MEMBER_ID_REQUIRED: i16 = 1;
 
 /// Returns the error for a heartbeat that is invalid in any group, or `None` if it is valid.
-pub(in super::super) fn refuse(
+pub(in super::super) fn validation_error(
     api_version: i16,
     body: &ConsumerGroupHeartbeatRequest,
     config: &GroupConfig,
