@@ -1,4 +1,4 @@
-//! Metadata that does not know a replica may be wrong: what it has put aside comes back, or goes with its topic.
+//! Stray replicas. Metadata that lacks a replica may be wrong, so a stray is restored later or deleted with its topic.
 
 mod support;
 
@@ -9,7 +9,7 @@ use replication::Acks;
 use support::{Broker, Cluster, ONE, TWO, append};
 use tempfile::TempDir;
 
-/// The broker's next run, under this cluster's metadata.
+/// Starts the broker again, with this cluster's metadata.
 async fn next_run(cluster: &Cluster, dir: Arc<TempDir>, epoch: i64) -> Broker {
     cluster.register(ONE, BrokerEpoch(epoch));
     let broker = Broker::start_in(cluster, ONE, BrokerEpoch(epoch), dir);

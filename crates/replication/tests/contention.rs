@@ -14,7 +14,7 @@ use support::{Broker, Cluster, ONE, append, eventually, read_from};
 const PRODUCERS: usize = 8;
 const RECORDS_EACH: usize = 40;
 
-/// Every acknowledged record is at its offset, once, whatever epochs and resignations lay between.
+/// Every acknowledged record is stored once at its offset, despite elections and resignations.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_records_keep_their_offsets_through_elections() {
     let cluster = Cluster::with_brokers(&[ONE]);
@@ -37,7 +37,7 @@ async fn acknowledged_records_keep_their_offsets_through_elections() {
                             assert_eq!(before, None, "one offset for two records");
                             break;
                         }
-                        // Not led for a moment; a record of unknown fate may show up twice.
+                        // There is briefly no leader. A record with an unknown outcome may appear twice.
                         Err(AppendRefused::Role(RoleError::NotLeader)) => tokio::task::yield_now().await,
                         Err(other) => panic!("{other}"),
                     }

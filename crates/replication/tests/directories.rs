@@ -1,4 +1,4 @@
-//! Several log directories: replicas move between them while they work, and go with one that fails.
+//! Several log directories: replicas move between them while in use, and go offline when their directory fails.
 
 mod support;
 
@@ -21,15 +21,15 @@ use replication::{
 use support::{Broker, Cluster, ONE, TWO, append, eventually, produce, read_from, soon};
 use tokio::time::{Instant, timeout_at};
 
-/// Appends under way at most.
+/// The maximum number of appends in flight.
 const QUEUE: usize = 1000;
 
-/// A controller that notes every directory, but whose first answers are lost.
+/// A controller that records every directory assignment, but whose first responses are lost.
 struct Notes {
     cluster: Cluster,
     broker: BrokerId,
     lost: AtomicUsize,
-    /// A disk that breaks as soon as a directory is noted.
+    /// A disk that fails as soon as a directory is assigned.
     breaking: Mutex<Option<PathBuf>>,
 }
 
@@ -56,7 +56,7 @@ impl DirectoryChannel for Notes {
     }
 }
 
-/// A broker with two directories; the first so many answers of its controller are lost.
+/// Returns a broker with two directories. The first `lost` responses of its controller are lost.
 fn two_disks(cluster: &Cluster, lost: usize) -> Broker {
     let broker = Broker::with_disks(cluster, ONE, 2);
     note(&broker, lost);
@@ -67,7 +67,7 @@ fn note(broker: &Broker, lost: usize) {
     note_and_break(broker, lost, None);
 }
 
-/// As [`note`]; with the first directory that is noted a disk breaks.
+/// Like [`note`], but a disk fails when the first directory is assigned.
 fn note_and_break(broker: &Broker, lost: usize, disk: Option<usize>) {
     broker.manager.set_directory_channel(Arc::new(Notes {
         cluster: broker.cluster.clone(),
@@ -77,19 +77,19 @@ fn note_and_break(broker: &Broker, lost: usize, disk: Option<usize>) {
     }));
 }
 
-/// Takes a log directory away, and leaves what is none in its place.
+/// Makes a log directory fail by replacing it with something that is not a directory.
 fn break_disk(path: &Path) {
     std::fs::rename(path, path.with_extension("away")).expect("the directory is there");
     std::fs::write(path, "").expect("its place is free");
 }
 
-/// Brings back what [`break_disk`] took away.
+/// Restores the directory that [`break_disk`] removed.
 fn mend_disk(path: &Path) {
     std::fs::remove_file(path).expect("the directory is away");
     std::fs::rename(path.with_extension("away"), path).expect("its place is free");
 }
 
-/// The metadata has the replica in a log directory, counted from 1.
+/// Assigns the replica to a log directory, counted from 1, in the metadata.
 fn place(broker: &Broker, tp: TopicPartition, disk: usize) {
     let directory = broker.logs.directories()[disk - 1];
     broker
@@ -105,7 +105,7 @@ async fn alter(broker: &Broker, topic: &str, disk: usize) -> ErrorCode {
         .await
 }
 
-/// The directory that the replica lies in, counted from 1, once it is not on its way.
+/// Returns the replica's directory, counted from 1, once no move is in progress.
 fn disk_of(broker: &Broker, tp: TopicPartition) -> Option<usize> {
     let home = broker.logs.directory_of(tp)?;
     let at = broker.logs.directories().iter().position(|&id| id == home)?;
@@ -140,7 +140,7 @@ async fn a_replica_moves_while_it_is_written_to() {
             }
             assert_eq!(alter(&broker, "events", disk).await, ErrorCode::None);
             eventually("the move", || {
-                // While the replica is held they wait in its queue, which is bounded.
+                // While the replica is paused, appends wait in its bounded queue.
                 if tickets.len() < QUEUE {
                     tickets.push(partition.append(produce(&["a value"], Acks::All)));
                 }
@@ -180,7 +180,7 @@ async fn a_replica_moves_while_it_is_written_to() {
 async fn a_move_goes_on_after_a_restart() {
     let cluster = Cluster::with_brokers(&[ONE]);
     let tp = cluster.create_topic("events", &[ONE]);
-    // Nobody ever says what the metadata names: the broker ends while it waits for that.
+    // The controller never responds, so the broker stops while it waits.
     let broker = two_disks(&cluster, usize::MAX);
     place(&broker, tp, 1);
     broker.catch_up().await;
@@ -201,7 +201,7 @@ async fn a_move_goes_on_after_a_restart() {
     note(&broker, 0);
     cluster.elect(tp, ONE, &[ONE]);
     broker.catch_up().await;
-    // It lies in the first directory still, of which the controller is told first.
+    // The replica is still in the first directory, which is reported to the controller first.
     let first = broker.logs.directories()[0];
     eventually("the truth", || {
         let image = cluster.image();
@@ -272,7 +272,7 @@ async fn a_replica_stays_where_it_is_when_the_new_disk_fails_in_the_swap() {
     let partition = broker.partition(tp);
     append(&partition, &["a value"], Acks::All).await.unwrap();
     assert_eq!(alter(&broker, "events", 2).await, ErrorCode::None);
-    // Nor is it on its way any more: compaction would wait for that.
+    // The move must have ended too, or compaction would wait for it.
     eventually("the end of the move", || disk_of(&broker, tp) == Some(1)).await;
     append(&partition, &["on"], Acks::All).await.unwrap();
     assert_eq!(partition.log().log_end_offset(), Offset(2));
@@ -295,7 +295,7 @@ async fn a_copy_without_its_log_is_not_taken_for_a_replica_that_nobody_counts_on
     begun.truncate_fully_and_start_at(Offset(5)).unwrap();
     drop(begun);
 
-    // The log goes with its disk, and the replica is given to the other one.
+    // The log is lost with its disk, and the replica is assigned to the other disk.
     let current = broker.partition(tp).log().dir();
     let (_, _, dir) = broker.stop().await;
     std::fs::remove_dir_all(current).unwrap();
@@ -333,7 +333,7 @@ async fn nobody_else_waits_for_a_replica_that_waits_for_the_controller() {
     .await;
 
     let other = cluster.create_topic("other", &[ONE]);
-    // The image touches the one that is held, too.
+    // The image also changes the paused replica.
     cluster.elect(tp, ONE, &[ONE]);
     timeout_at(soon(), broker.catch_up())
         .await
@@ -349,7 +349,7 @@ async fn nobody_else_waits_for_a_replica_that_waits_for_the_controller() {
         .alter_log_dir(&events, PartitionIndex(0), &first, shortly);
     assert_eq!(called_back.await, ErrorCode::RequestTimedOut);
 
-    // Nothing of a topic that is deleted is worth the controller's word.
+    // The move of a deleted topic's replica does not wait for the controller.
     cluster.delete_topic(tp);
     timeout_at(soon(), broker.catch_up())
         .await
@@ -425,7 +425,7 @@ async fn replicas_go_with_their_directory() {
     let described = broker.manager.log_directories().await.unwrap();
     assert_eq!(described.iter().filter(|dir| dir.space.is_err()).count(), 1);
 
-    // Gone at the next start too: the replica is offline, and not built anew.
+    // The directory is still missing at the next start, so the replica is offline and is not rebuilt.
     let broker = broker.restart().await;
     note(&broker, 0);
     cluster.elect(stays, ONE, &[ONE]);
@@ -439,7 +439,7 @@ async fn replicas_go_with_their_directory() {
         .await
         .unwrap();
 
-    // And back.
+    // The disk comes back.
     mend_disk(&path);
     let broker = broker.restart().await;
     note(&broker, 0);
@@ -470,7 +470,7 @@ async fn a_move_keeps_to_its_rate_and_nobody_else_does() {
     let copied = || broker.logs.future(tp).map(|(future, _)| future.log_end_offset());
     let has_begun = || copied().is_some_and(|end| end > Offset(0));
 
-    // It can be called back while it waits, and images are applied.
+    // The move can be cancelled while it is throttled, and images are still applied.
     assert_eq!(alter(&broker, "events", 2).await, ErrorCode::None);
     eventually("the first chunk", has_begun).await;
     assert_eq!(alter(&broker, "events", 1).await, ErrorCode::None);
@@ -489,7 +489,7 @@ async fn a_move_keeps_to_its_rate_and_nobody_else_does() {
         copied()
     );
 
-    // A rate that is raised counts at once.
+    // A higher rate takes effect immediately.
     cluster.set_broker_config(RATE, "9223372036854775807");
     broker.catch_up().await;
     eventually("the move", || disk_of(&broker, tp) == Some(2)).await;

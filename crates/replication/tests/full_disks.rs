@@ -1,5 +1,4 @@
-//! Disks without room for what clients write. The reserve is what tells: raised above what is free, it makes any disk a
-//! full one.
+//! Full disks. The tests make a disk count as full by raising the disk reserve above its free space.
 
 #[path = "support/network.rs"]
 mod network;
@@ -13,7 +12,7 @@ use tokio::time::Instant;
 
 const RESERVE: &str = "ottla.disk.reserve.bytes";
 
-/// Has the broker keep twice as much free as there is: clients' records are not to be taken, and all else is.
+/// Sets the broker's reserve to twice its free space, so that it rejects clients' records but accepts other writes.
 async fn fill_up(broker: &Broker) {
     let found = broker.manager.log_directories().await.expect("described");
     let space = found[0].space.as_ref().expect("online");
@@ -63,7 +62,7 @@ async fn clients_are_refused_by_name_and_everything_else_goes_on() {
         "{refused}"
     );
     assert_eq!(broker.manager.full_directories(), broker.logs.directories());
-    // What the cluster itself writes, and what anybody reads.
+    // The cluster's own writes and all reads still succeed.
     append(&partition, &["b"], Acks::All).await.expect("kept");
     let read = partition.read(read_from(0)).await.expect("read");
     assert_eq!(read.high_watermark, Some(Offset(2)));
@@ -91,7 +90,7 @@ async fn a_follower_on_a_full_disk_leaves_and_comes_back_by_itself() {
         Ok(()),
         "the client beside it notices nothing"
     );
-    // Nobody waits for the follower, and it does not touch the reserve: soon it takes nothing any more.
+    // The follower is outside the ISR and does not use the reserve, so it soon stops replicating.
     let lag = || leader.offsets().log_end.get() - follower.offsets().log_end.get();
     let deadline = soon();
     while lag() < 100 {

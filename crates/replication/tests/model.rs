@@ -1,6 +1,5 @@
-//! Three replicas, a controller and everything that goes wrong between them, as a model around the
-//! pure core: random histories, checked after each step. Nothing that was committed is ever lost or
-//! contradicted, whoever leads.
+//! A model of three replicas, a controller and the faults between them, built on the pure core. It runs random
+//! histories and checks after each step that no committed record is lost or contradicted, whichever replica leads.
 
 #[path = "model/broker.rs"]
 mod broker;
@@ -52,7 +51,7 @@ fn run((min_isr, steps): (usize, Vec<Step>), fault: Option<Fault>) -> World {
 }
 
 proptest! {
-    // The failing history is printed, shrunk; more of them: PROPTEST_CASES.
+    // A failing history is shrunk and printed. Set PROPTEST_CASES to run more histories.
     #![proptest_config(ProptestConfig {
         failure_persistence: None,
         max_shrink_iters: 20_000,
@@ -68,8 +67,7 @@ proptest! {
     }
 }
 
-/// The first seed whose history shows the fault, and what is wrong there. The same seeds give the same histories,
-/// always.
+/// Returns the first seed whose history exposes the fault, and the violation. A seed always gives the same history.
 fn first_seed_that_shows(fault: Fault) -> Option<(u64, String)> {
     (0..300).find_map(|seed: u64| {
         let mut bytes = [0; 32];
@@ -84,7 +82,7 @@ fn first_seed_that_shows(fault: Fault) -> Option<(u64, String)> {
     })
 }
 
-/// What keeps these from happening is needed: without it the same model finds a loss.
+/// Each safeguard is necessary: without it, the same model finds a loss.
 #[test]
 #[cfg(not(feature = "unsafe-no-isr-check"))]
 fn each_fault_is_found() {
@@ -106,7 +104,7 @@ fn each_fault_is_found() {
     }
 }
 
-/// The model is worth something only if histories get somewhere.
+/// The model is useful only if its histories make progress.
 #[test]
 #[cfg_attr(feature = "unsafe-no-isr-check", should_panic)]
 fn an_undisturbed_history_commits_and_fills_the_isr() {

@@ -207,7 +207,7 @@ async fn a_restarted_broker_leads_only_under_its_new_registration() {
         .unwrap();
     let broker = broker.restart().await;
 
-    // An image from before the registration: nothing is led by it.
+    // An image from before the registration makes no replica a leader.
     let cluster = broker.cluster.clone();
     let current = BrokerEpoch(broker.epoch.0);
     cluster.register(ONE, BrokerEpoch(1));
@@ -269,7 +269,7 @@ async fn giving_up_fails_the_waiting_and_coming_back_serves_again() {
     broker.stop().await;
 }
 
-/// No controller was heard of for the session timeout, while an image from before waited for the disk.
+/// The controller session timed out while an earlier image was waiting for the disk.
 #[tokio::test]
 async fn nobody_leads_by_an_image_from_before_giving_up() {
     let cluster = Cluster::with_brokers(&[ONE]);
@@ -288,7 +288,7 @@ async fn nobody_leads_by_an_image_from_before_giving_up() {
     assert!(!partition.is_leader());
     assert!(!broker.partition(later).is_leader());
 
-    // What is heard afterwards counts, of every partition.
+    // The next image takes effect for every partition.
     let image = cluster.image();
     broker
         .manager
@@ -328,7 +328,7 @@ async fn acks_all_needs_min_insync_replicas() {
     );
     append(&partition, &["d"], Acks::Leader).await.unwrap();
     let status = partition.status();
-    // What a produce handler asks before it judges records.
+    // The check that a produce handler makes before it validates records.
     assert_eq!(
         partition.check_produce(Acks::All),
         Err(AppendRefused::NotEnoughReplicas)
@@ -337,7 +337,7 @@ async fn acks_all_needs_min_insync_replicas() {
     assert!(status.under_min_isr && status.under_replicated);
     assert_eq!(status.offsets.high_watermark, Offset(0));
 
-    // The setting is taken while the broker runs.
+    // The configuration change applies without a restart.
     cluster.set_config("events", "min.insync.replicas", "1");
     broker.catch_up().await;
     eventually("the high watermark", || {

@@ -1,4 +1,4 @@
-//! Replicas that move from one broker to another, as a reassignment has them do (KIP-455).
+//! Partition reassignment: replicas that move from one broker to another (KIP-455).
 
 #[path = "support/network.rs"]
 mod network;
@@ -16,7 +16,7 @@ use replication::{Acks, FetchRead, Partition};
 use support::{Broker, Cluster, ONE, TWO, append, eventually, read_from, soon};
 use tokio::time::Instant;
 
-/// `to` is to take the place of `from`, as the controller's first record of it says.
+/// Starts a reassignment from `from` to `to`, like the controller's first record for it.
 fn begin(cluster: &Cluster, tp: TopicPartition, from: BrokerId, to: BrokerId) {
     cluster.change(tp, |record| {
         let target = record.replicas.iter().map(|&id| if id == from { to } else { id });
@@ -26,7 +26,7 @@ fn begin(cluster: &Cluster, tp: TopicPartition, from: BrokerId, to: BrokerId) {
     });
 }
 
-/// The controller's last record of it: `from` is no replica any more, and who is first leads.
+/// Completes the reassignment: `from` is no longer a replica, and the first replica leads.
 fn complete(cluster: &Cluster, tp: TopicPartition, from: BrokerId) {
     cluster.change(tp, |record| {
         record.replicas.retain(|&id| id != from);
@@ -64,7 +64,7 @@ async fn offsets(partition: &Partition) -> BTreeSet<i64> {
     }
 }
 
-/// Writes to whoever leads until it is told to stop; the offsets that were acknowledged.
+/// Produces to the current leader until it is stopped, and returns the acknowledged offsets.
 async fn write(
     brokers: Vec<Arc<replication::ReplicaManager>>,
     tp: TopicPartition,
@@ -77,7 +77,7 @@ async fn write(
             tokio::task::yield_now().await;
             continue;
         };
-        // Who stops leading refuses.
+        // A replica that stops leading rejects the append.
         if let Ok(appended) = append(&leader, &["x"], Acks::All).await {
             kept.push(appended.base_offset.get());
         }
@@ -144,7 +144,7 @@ async fn the_leader_s_replica_moves_to_another_broker_while_producers_go_on() {
     stop(nodes).await;
 }
 
-/// What was not seen to be taken away is kept, until the others have everything.
+/// A replica whose removal the broker did not see is kept until the other replicas are in sync.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_whose_broker_was_down_when_it_was_taken_away_is_put_aside() {
     let cluster = Cluster::with_brokers(&ALL);
@@ -166,7 +166,7 @@ async fn a_replica_whose_broker_was_down_when_it_was_taken_away_is_put_aside() {
     let returned = &nodes[2].broker;
     let directory = returned.logs.directory_of(tp).expect("it is there");
     returned.manager.set_earlier_assignment([(directory, tp)].into());
-    // Before the leader hears of the smaller ISR, and has the other join again.
+    // Do this before the leader sees the smaller ISR and adds the other replica again.
     nodes[2].broker.catch_up().await;
     let left = directories(&nodes[2].broker, "events");
     assert!(left.len() == 1 && left[0].ends_with("-stray"), "{left:?}");
@@ -177,8 +177,8 @@ async fn a_replica_whose_broker_was_down_when_it_was_taken_away_is_put_aside() {
     stop(nodes).await;
 }
 
-/// Two copies over the same stream: one keeps to a rate, at the leader or at the follower, and the other does not wait
-/// for it.
+/// Two replicas catch up on the same stream. One is throttled, on the leader or on the follower, and the other does not
+/// wait for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_listed_copy_keeps_to_its_rate_and_holds_nothing_else_up() {
     for (end, broker) in [("leader", ONE), ("follower", TWO)] {

@@ -1,4 +1,4 @@
-//! An old disk is plugged in again after its replacement was filled: a replica lies in two log directories.
+//! An old disk is reattached after its replacement was filled, so a replica exists in two log directories.
 
 mod support;
 
@@ -31,7 +31,7 @@ fn strays_on(dir: &TempDir, disk: usize) -> usize {
         .count()
 }
 
-/// The metadata has the broker's replica in this directory.
+/// Assigns the broker's replica to this directory in the metadata.
 fn assign(cluster: &Cluster, tp: TopicPartition, directory: DirectoryId) {
     cluster.change(tp, |record| {
         let at = record.replicas.iter().position(|&id| id == ONE);
@@ -96,7 +96,7 @@ async fn a_replica_that_the_metadata_has_nowhere_is_offline_alone_until_nobody_c
     let broker = plugged_in_again(&cluster, tp).await;
     assign(&cluster, tp, DirectoryId::ZERO);
     cluster.elect(other, ONE, &[ONE]);
-    // In sync; then eligible, while its leader may die any moment; then neither.
+    // First in the ISR, then in the ELR, from which it could be elected at any time, and then in neither.
     for (isr, elr) in [(vec![TWO, ONE], vec![]), (vec![TWO], vec![ONE])] {
         cluster.elect(tp, TWO, &isr);
         cluster.change(tp, |record| record.elr = elr);

@@ -121,7 +121,7 @@ async fn a_wiped_follower_joins_where_the_log_start_lies_inside_a_batch() {
     stop(nodes).await;
 }
 
-/// Whoever leads next does not show them again.
+/// The next leader must not serve the deleted records.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_are_deleted_once_every_live_replica_has_deleted_them() {
     let cluster = Cluster::with_brokers(&ALL);
@@ -132,12 +132,12 @@ async fn records_are_deleted_once_every_live_replica_has_deleted_them() {
         append(&leader, &["x"], Acks::All).await.expect("kept");
     }
     let log_start = |node: &Node| node.broker.partition(tp).offsets().log_start;
-    // Nothing is written any more: the deletion travels by itself.
+    // The new log start offset is replicated without further writes.
     let deleted = leader.delete_records(Some(Offset(2))).await.expect("deleted");
     leader.deleted_by_all(deleted).await.expect("by all");
     assert!(nodes.iter().all(|node| log_start(node) == Offset(2)));
 
-    // One lives and does not follow.
+    // One broker is live but does not replicate.
     nodes[2].fetchers.shutdown();
     let deleted = leader.delete_records(None).await.expect("deleted");
     let mut waiting = Box::pin(leader.deleted_by_all(deleted));

@@ -1,4 +1,4 @@
-//! Transactions in a partition: who may write to one, when it counts, and what its consumers see.
+//! Transactions in a partition: which producers may write, when a transaction completes, and what consumers see.
 
 mod support;
 
@@ -26,7 +26,7 @@ async fn brokers(ids: &[BrokerId]) -> (Vec<Broker>, TopicPartition) {
     (brokers, tp)
 }
 
-/// A record of the producer's transaction, appended as by a client whose coordinator agrees.
+/// Appends a record in the producer's transaction, as if the coordinator had verified it.
 fn write(partition: &Partition, epoch: i16, base_sequence: i32) -> AppendTicket {
     let joined = partition.join_transaction(PRODUCER, ProducerEpoch(epoch), TransactionVersion::V2);
     let permit = match joined.expect("the producer's epoch is current") {
@@ -168,7 +168,7 @@ async fn refusals_have_kafkas_codes() {
     }
 }
 
-/// The marker could still be cut, and what it says is not settled.
+/// An uncommitted marker could still be truncated, so its result is not final.
 #[tokio::test]
 async fn a_transaction_counts_once_its_marker_is_committed() {
     let (brokers, tp) = brokers(&[ONE, TWO]).await;
@@ -185,7 +185,7 @@ async fn a_transaction_counts_once_its_marker_is_committed() {
     replicate(one, two, tp).await;
     done(ended).await.unwrap();
     assert_eq!(partition.offsets().last_stable, Offset(2));
-    // A follower knows the same, and answers consumers that are near to it.
+    // A follower has the same transaction state, and can serve nearby consumers.
     let follower = two.partition(tp);
     let theirs = FetchRead {
         from_follower_ok: true,
@@ -203,7 +203,7 @@ async fn a_transaction_counts_once_its_marker_is_committed() {
     }
 }
 
-/// Whoever asked a coordinator under the last leader asks again: markers may have come and gone meanwhile.
+/// A verification under the previous leader must be repeated, because markers may have been written since.
 #[tokio::test]
 async fn a_guard_ends_with_the_leadership() {
     let (brokers, tp) = brokers(&[ONE, TWO]).await;

@@ -62,7 +62,7 @@ async fn acks_all_waits_for_the_follower() {
     two.stop().await;
 }
 
-/// Holds every flush thread that tells it, until the channel closes.
+/// A listener that blocks every flush thread that calls it, until the channel closes.
 struct Held {
     threads: AtomicUsize,
     closed: Mutex<mpsc::Receiver<()>>,
@@ -75,7 +75,7 @@ impl FlushListener for Held {
     }
 }
 
-/// Counts what it is told.
+/// A listener that counts its notifications.
 struct Told(AtomicUsize);
 
 impl ProgressListener for Told {
@@ -84,8 +84,8 @@ impl ProgressListener for Told {
     }
 }
 
-/// Between a flush and its telling, the metadata has news of the partition. What the follower synced is told
-/// all the same: its leader, whose producers wait for just that, has nothing more to send.
+/// A metadata change arrives between a flush and its callback. The follower must still report its durable offset,
+/// because the leader has nothing more to send and its producers wait for that acknowledgement.
 #[tokio::test]
 async fn news_from_the_metadata_does_not_swallow_a_flush() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
@@ -180,7 +180,7 @@ async fn a_new_leader_says_nothing_of_the_end_before_it_knows_it() {
         partition.read(read_from(0)).await.unwrap().high_watermark,
         Some(Offset(0))
     );
-    // In its next epoch it is to keep what it has, and does not know yet how far that is committed.
+    // In its next epoch it must keep its records, but does not know yet how many of them are committed.
     one.cluster.elect(tp, ONE, &[ONE, TWO]);
     one.catch_up().await;
     let read = partition.read(read_from(0)).await.unwrap();
@@ -299,8 +299,8 @@ async fn data_of_an_older_leader_or_out_of_place_is_refused() {
     two.stop().await;
 }
 
-/// A deposed leader that follows already has the next one's records, and its own follower may not have heard of
-/// that one.
+/// A deposed leader that is already a follower has the new leader's records, and its former follower may not know of
+/// the new leader yet.
 #[tokio::test]
 async fn a_leader_cannot_pass_on_records_of_a_later_epoch() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
@@ -382,7 +382,7 @@ async fn a_damaged_replica_is_never_served_and_is_built_anew() {
         .unwrap();
     replicate(&one, &two, tp).await;
 
-    // A bit of broker 2's copy turns over; it is read when broker 2 leads.
+    // A bit flips in broker 2's copy, which is read when broker 2 leads.
     let segment = two.partition(tp).log().dir().join("00000000000000000000.log");
     let mut bytes = std::fs::read(&segment).unwrap();
     let last = bytes.len() - 1;
@@ -398,7 +398,7 @@ async fn a_damaged_replica_is_never_served_and_is_built_anew() {
     assert_eq!(two.manager.failed_replicas(), [tp]);
     assert!(two.partition(tp).following().is_none());
 
-    // The controller takes it out; it begins anew, empty.
+    // The controller removes it from the ISR, and it is rebuilt from an empty log.
     one.cluster.elect(tp, ONE, &[ONE]);
     one.catch_up().await;
     two.catch_up().await;

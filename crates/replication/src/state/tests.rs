@@ -1,4 +1,4 @@
-//! The rules of a replica's life, one test a rule, by subject; here a replica and the world around it.
+//! Tests of the replica state machine, with one test per rule, grouped by subject. This file holds their fixture.
 
 mod commitment;
 mod deletion;
@@ -100,7 +100,7 @@ fn log(end: i64, durable: i64) -> LogView {
     }
 }
 
-/// A replica on broker 1 and the world around it.
+/// A replica on broker 1, with its log offsets, cluster metadata and clock.
 struct Replica {
     state: PartitionState,
     log: LogView,
@@ -134,7 +134,7 @@ impl Replica {
         self.apply_with(record, 2, true)
     }
 
-    /// As [`Self::apply`], with another `min.insync.replicas`, or where the broker has given up since it was told.
+    /// Like [`Self::apply`], with another `min.insync.replicas`, or after the broker has resigned.
     fn apply_with(
         &mut self,
         record: &PartitionRegistration,
@@ -222,7 +222,7 @@ impl Replica {
             .on_follower_fetch(from, epoch_of(from), &fetch, &self.epochs, &facts)
     }
 
-    /// A fetch with everything right, durable up to `end`.
+    /// Sends a valid fetch that acknowledges the offsets below `end`.
     fn ack(&mut self, from: BrokerId, end: i64) -> Effects {
         let last = if end <= self.state.leader().unwrap().start().0 {
             4
@@ -236,7 +236,7 @@ impl Replica {
         effects
     }
 
-    /// A follower of this leader epoch says of itself whether its disk is full.
+    /// Reports whether a follower's disk is full, in this leader epoch.
     fn condition(&mut self, from: BrokerId, lacks_room: bool) -> Effects {
         let facts = Facts {
             log: self.log,
@@ -270,7 +270,7 @@ impl Replica {
         self.state.on_alter_isr_result(change, outcome, &facts)
     }
 
-    /// What the controller answers when it accepts `change`.
+    /// Returns the controller's response that accepts `change`.
     fn accepted(change: &AlterIsr) -> AlteredPartition {
         AlteredPartition {
             leader: Some(ME),

@@ -295,13 +295,13 @@ impl Pair {
     }
 }
 
-/// The status with which the leader ends a stream that says this.
+/// Returns the status with which the leader ends a stream that sends these messages.
 async fn refused(pair: &Pair, messages: Vec<FollowerMessage>) -> Status {
     let address = pair.port.as_ref().expect("it serves").address;
     let mut client = ReplicationClient::connect(format!("http://{address}"))
         .await
         .expect("the port is open");
-    // The request stays open: it is the leader who ends it.
+    // Keep the request open, so that it is the leader that ends the stream.
     let messages = tokio_stream::iter(messages).chain(tokio_stream::pending());
     let ending = async {
         let mut answers = client.replicate(messages).await?.into_inner();
@@ -355,7 +355,7 @@ async fn partitions_of_both_lanes_are_replicated_while_producers_go_on() {
         tokio::task::yield_now().await;
     }
     pair.partitions.wait_until_settled().await;
-    // Everything stands still: one record more goes all the way by itself.
+    // The stream is idle. One more record must be replicated without any other event.
     pair.partitions.produce(all[3], 1);
     pair.partitions.wait_until_settled().await;
 }
@@ -384,7 +384,7 @@ async fn an_address_where_nobody_answers_is_given_up() {
     let partition = partitions(1)[0];
     pair.partitions.produce(partition, 5);
     pair.follow(partition, true);
-    // It has been tried, and says nothing.
+    // The follower connects to an address that never responds.
     let _silent = hole.accept().await.expect("the follower connects");
     pair.serve(None);
     pair.partitions.wait_until_settled().await;
@@ -471,12 +471,12 @@ async fn a_new_registration_opens_a_new_stream() {
     pair.serve(None);
     let partition = partitions(1)[0];
     pair.partitions.produce(partition, 5);
-    // The leader has not heard of the registration that the follower presents.
+    // The leader has not seen the registration that the follower presents.
     pair.follower.epoch.send_replace(Some(BrokerEpoch(7)));
     pair.follow(partition, true);
     pair.register(FOLLOWER, 7, "127.0.0.1:1");
     pair.partitions.wait_until_settled().await;
-    // Another one ends the stream and opens the next.
+    // A new registration closes the stream and opens another.
     pair.register(FOLLOWER, 9, "127.0.0.1:1");
     pair.follower.epoch.send_replace(Some(BrokerEpoch(9)));
     pair.partitions.produce(partition, 5);
@@ -494,7 +494,7 @@ async fn what_is_not_followed_any_more_is_left_alone() {
     }
     pair.partitions.wait_until_settled().await;
     pair.fetchers.update(all[0], None);
-    // The stop is on the way before what comes after it on the same stream.
+    // The stop message precedes later messages on the same stream.
     pair.partitions.produce(all[1], 1);
     pair.partitions
         .wait_until(|models| models[&all[1]].is_settled())
@@ -516,7 +516,7 @@ async fn strangers_and_nonsense_are_refused_by_name() {
     let earlier = refused(&pair, vec![hello(2, LEADER, 4)]).await;
     assert_eq!(earlier.code(), Code::FailedPrecondition);
     assert!(earlier.message().contains("epoch 4"), "{earlier}");
-    // What may become true is refused for now only.
+    // A broker epoch that may become valid gets a retriable error.
     let later = refused(&pair, vec![hello(2, LEADER, 6)]).await;
     assert_eq!(later.code(), Code::Unavailable);
     let unknown = refused(&pair, vec![hello(77, LEADER, 1)]).await;

@@ -16,7 +16,7 @@ use crate::world::Fault;
 
 pub(crate) const LAG_MAX: Duration = Duration::from_secs(10);
 
-/// What the controller has published once.
+/// One metadata image that the controller has published.
 #[derive(Clone, Debug)]
 pub(crate) struct Image {
     pub(crate) record: Arc<PartitionRegistration>,
@@ -45,7 +45,7 @@ impl Brokers for Image {
 /// A record is its epoch and a number that no other record has.
 pub(crate) type Entry = (LeaderEpoch, u64);
 
-/// A fetch on its way, under the broker epoch of the process that sent it.
+/// A fetch in flight, with the broker epoch of the process that sent it.
 #[derive(Clone, Debug)]
 pub(crate) struct SentFetch {
     pub(crate) to: BrokerId,
@@ -57,7 +57,7 @@ pub(crate) struct Broker {
     pub(crate) id: BrokerId,
     pub(crate) log: Vec<Entry>,
     pub(crate) durable: usize,
-    /// Counts what was cut, as `storage::Log` does.
+    /// The number of truncations, as in `storage::Log`.
     pub(crate) generation: u64,
     epochs: EpochCache,
     fault: Option<Fault>,
@@ -67,12 +67,12 @@ pub(crate) struct Broker {
 
 pub(crate) struct Process {
     pub(crate) state: PartitionState,
-    /// Under which registration it acts.
+    /// The process's broker epoch.
     pub(crate) epoch: BrokerEpoch,
     pub(crate) image: Option<Image>,
-    /// An image on its way to the replica, and how often the broker had resigned when it set out.
+    /// The image that is being applied, and the broker's resignation count when it was received.
     pub(crate) applying: Option<(Image, u64)>,
-    /// The latter, of the image that was applied last.
+    /// The resignation count of the image that was applied last.
     pub(crate) applied_under: u64,
     pub(crate) resignations: u64,
     /// How many of the controller's images it has seen.
@@ -122,7 +122,7 @@ impl Broker {
         }
     }
 
-    /// The process starts under a registration, with what its disk has.
+    /// Starts the process under a registration, with the log that is on its disk.
     pub(crate) fn start(&mut self, epoch: BrokerEpoch, seen: usize) {
         self.epochs = EpochCache::default();
         for (at, (epoch, _)) in self.log.iter().enumerate() {
@@ -140,7 +140,7 @@ impl Broker {
         });
     }
 
-    /// The process ends; without power, so does what was not durable.
+    /// Stops the process. A power loss also drops the records that were not durable.
     pub(crate) fn crash(&mut self, power: bool) {
         self.process = None;
         self.generation += 1;
@@ -167,7 +167,7 @@ impl Broker {
         event(&mut process.state, &lookup, &facts).propose_isr
     }
 
-    /// The image that was on its way has arrived.
+    /// Applies the pending image to the replica.
     pub(crate) fn apply(&mut self, now: Now) -> Option<AlterIsr> {
         let process = self.process.as_mut()?;
         let (image, resignations) = process.applying.take()?;
@@ -179,7 +179,7 @@ impl Broker {
         self.take_record(image, may_lead, now)
     }
 
-    /// The controller's answer counts as if the metadata had brought it: a fault.
+    /// An injected bug: applies the controller's response as if the metadata had delivered it.
     pub(crate) fn adopt(&mut self, altered: &AlteredPartition, now: Now) {
         let leading = self
             .process
@@ -263,8 +263,7 @@ impl Broker {
         }
     }
 
-    /// Takes the leader's answer: the same rules as `Partition::append_replicated` and
-    /// `Partition::truncate_for`.
+    /// Handles the leader's response by the same rules as `Partition::append_replicated` and `Partition::truncate_for`.
     pub(crate) fn answered(
         &mut self,
         epoch: LeaderEpoch,

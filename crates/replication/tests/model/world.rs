@@ -1,4 +1,4 @@
-//! The model's controller, its network, and what must hold after each step.
+//! The model's controller and network, and the invariants that are checked after each step.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,68 +9,67 @@ use replication::{AlterIsr, AlteredPartition, Effects, FetchVerdict, IsrError, N
 
 use crate::broker::{Broker, Entry, Image, LAG_MAX};
 
-/// What is taken out of the brokers, to prove that the model notices.
+/// A safeguard that is removed from the brokers, to prove that the model detects the resulting bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// A read for a follower returns what the log has when the disk answers, whatever it had when the read was
-    /// allowed, and followers take records of any epoch.
+    /// A read for a follower ignores truncations after it was validated, and followers accept records of any epoch.
     ReadsAnotherHistory,
-    /// A leader goes by the controller's answer about its ISR before the metadata shows it.
+    /// A leader applies the controller's ISR response before the metadata shows the change.
     AdoptsAnswers,
-    /// An image from before a resignation makes leaders.
+    /// An image from before a resignation can make a replica the leader.
     LeadsByOldImages,
 }
 
-/// What may happen.
+/// One event in a history.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Step {
-    /// A client appends at a broker that believes to lead.
+    /// A client appends to a broker that believes it is the leader.
     Append(usize),
-    /// A broker's disk catches up.
+    /// A broker flushes its log.
     Flush(usize),
     /// A follower sends a fetch.
     Fetch(usize),
-    /// A follower's oldest fetch arrives and is judged.
+    /// A follower's oldest fetch arrives and is validated.
     DeliverFetch(usize),
-    /// The leader's disk has read what this follower is sent.
+    /// The leader's disk completes a read for this follower.
     Read(usize),
-    /// A broker that nothing holds up: it knows the metadata and follows whoever leads, as far as it can come.
+    /// A broker runs without delays: it applies the latest metadata and replicates from the leader as far as it can.
     Follow(usize),
     /// A follower's connection breaks.
     LoseFetches(usize),
-    /// A broker learns the next image, unless another one is on its way to its replica.
+    /// A broker receives the next image, unless another one is still being applied.
     LearnNext(usize),
-    /// Likewise the latest image.
+    /// A broker receives the latest image, unless another one is still being applied.
     LearnAll(usize),
     /// The image arrives at the replica.
     Apply(usize),
     /// `min.insync.replicas` is set.
     SetMinIsr(usize),
-    /// The controller takes up the oldest ISR change; `true`: its answer is lost.
+    /// The controller processes the oldest ISR change. With `true`, its response is lost.
     DecideIsr(bool),
-    /// A decision arrives at its leader; `true`: only that there is none.
+    /// A response arrives at its leader. With `true`, the leader learns only that the outcome is unknown.
     AnswerIsr(bool),
-    /// Time passes everywhere, and the leaders look at their followers.
+    /// Time passes on all brokers, and the leaders check their followers' lag.
     PassTime,
-    /// The controller has another member of the ISR lead; nobody has failed.
+    /// The controller elects another ISR member, although no broker has failed.
     Elect(usize),
-    /// The leader is replaced by this follower while its disk reads for the third one, which is ahead of the new leader
-    /// and hears nothing. Everybody else goes on.
+    /// This follower replaces the leader during the leader's read for the third broker. That broker is ahead of the new
+    /// leader and does not learn of the election. The other brokers continue.
     ReplaceWhileReading(usize),
-    /// `min.insync.replicas` is raised, and this follower falls behind and leaves the ISR before the leader has heard of
-    /// that.
+    /// `min.insync.replicas` is raised, and this follower lags and leaves the ISR before the leader has seen the new
+    /// value.
     RaiseWhileLagging(usize),
-    /// The controller fences a broker, which goes on until it learns.
+    /// The controller fences a broker, which keeps running until it finds out.
     Fence(usize),
-    /// A process dies; `true`: with the machine's power.
+    /// A process dies. With `true`, the machine also loses power.
     Crash(usize, bool),
     /// A fenced or dead broker's process (re)starts and registers.
     Register(usize),
-    /// A broker takes itself for fenced.
+    /// A broker assumes that it has been fenced.
     Resign(usize),
 }
 
-/// A proposal on its way to the controller, or its answer on the way back.
+/// An ISR proposal in flight to the controller, or its response in flight to the leader.
 struct Asked {
     from: usize,
     epoch: BrokerEpoch,
@@ -82,10 +81,10 @@ struct Asked {
 struct Reading {
     leader: usize,
     follower: usize,
-    /// Under which registration the follower asked.
+    /// The broker epoch of the follower's fetch.
     broker_epoch: BrokerEpoch,
     leader_epoch: LeaderEpoch,
-    /// What was allowed: from here to there, of this generation of the log.
+    /// The validated offset range and log generation of the read.
     next: Offset,
     upper: usize,
     generation: u64,
@@ -102,7 +101,7 @@ pub(crate) struct World {
     now: Now,
     next_value: u64,
     next_broker_epoch: i64,
-    /// Everything that any replica has called committed.
+    /// All records that any replica has considered committed.
     committed: Vec<Entry>,
 }
 
@@ -230,7 +229,7 @@ impl World {
         self.check();
     }
 
-    /// The leader that there is, and the follower that is not `at`.
+    /// Returns the current leader, and the follower that is not `at`.
     fn others(&self, at: usize) -> Option<(usize, usize)> {
         let leader = self.image().record.leader?.0 as usize;
         (leader != at).then(|| (leader, 3 - leader - at))
@@ -325,7 +324,7 @@ impl World {
         }
     }
 
-    /// A disk answers the oldest read for this follower.
+    /// Completes the oldest read for this follower.
     fn read(&mut self, at: usize) {
         let Some(oldest) = self.readings.iter().position(|reading| reading.follower == at) else {
             return;
@@ -367,8 +366,8 @@ impl World {
         process.seen = to;
         let resigned = matches!(process.state.role(), Role::Resigned(_))
             || process.applied_under != process.resignations;
-        // Images between are skipped as a broker skips them: only the last one is applied. One that
-        // gave up its leaderships takes up what the image that it has says.
+        // Like a real broker, skip intermediate images and apply only the last one. A broker that has resigned applies
+        // its current image again.
         if to > from || (resigned && to > 0) {
             process.applying = Some((self.images[to - 1].clone(), process.resignations));
         }
@@ -423,7 +422,7 @@ impl World {
 
     fn answer_isr(&mut self, unknown: bool) {
         if unknown && !self.changes.is_empty() {
-            // The caller's patience ends; the request is still on its way.
+            // The caller times out while the request is still in flight.
             let (from, epoch) = (self.changes[0].from, self.changes[0].epoch);
             let change = self.changes[0].change.clone();
             self.answer(&Asked {
@@ -461,7 +460,7 @@ impl World {
         let mut record = PartitionRegistration::clone(&old);
         change(&mut image, &mut record);
         Self::elect(&image, &old, &mut record);
-        // A setting, or a broker that comes and goes, is no change of the partition.
+        // A configuration change or a broker registration does not change the partition.
         if record != *old {
             record.partition_epoch = record.partition_epoch.next();
         }
@@ -470,7 +469,7 @@ impl World {
         self.images.push(image);
     }
 
-    /// Who leads, and who may be elected beside the ISR while that is too small (KIP-966).
+    /// Elects the leader, and computes the ELR while the ISR is below the minimum (KIP-966).
     fn elect(image: &Image, old: &PartitionRegistration, record: &mut PartitionRegistration) {
         let is_live = |id: &BrokerId| !image.brokers[id.0 as usize].1;
         if record
@@ -536,7 +535,7 @@ impl World {
         self.isr_len() == 3 && self.brokers.iter().all(has_all)
     }
 
-    /// Everybody comes back and nothing fails any more: the partition has to become whole again.
+    /// Restarts all brokers and injects no more faults. The partition must then become fully replicated again.
     pub(crate) fn heal(&mut self) {
         for at in 0..3 {
             if self.brokers[at].process.is_none() || self.image().brokers[at].1 {
@@ -615,7 +614,7 @@ impl World {
             }
         }
         self.check_logs();
-        // Whoever may be elected has everything that was committed, on its disk.
+        // Every electable replica has all committed records on its disk.
         let record = &self.image().record;
         for id in record.isr.iter().chain(&record.elr) {
             let broker = &self.brokers[id.0 as usize];

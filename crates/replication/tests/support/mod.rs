@@ -1,5 +1,5 @@
-//! Brokers without a network: replica managers over temporary directories, a controller that says yes
-//! to whatever it is asked, and a pump in place of the replication streams.
+//! Brokers without a network: replica managers on temporary directories, a controller that accepts every request, and
+//! direct calls in place of the replication streams.
 
 // Each test file uses its own part of this module.
 #![allow(dead_code)]
@@ -31,11 +31,11 @@ use tokio::time::Instant;
 pub(crate) const ONE: BrokerId = BrokerId(1);
 pub(crate) const TWO: BrokerId = BrokerId(2);
 
-/// The metadata, and the controller's one decision that matters here: every ISR change is accepted.
+/// The cluster metadata, with a controller that accepts every ISR change.
 #[derive(Clone, Default)]
 pub(crate) struct Cluster {
     image: Arc<Mutex<ClusterImage>>,
-    /// Changes that were asked for.
+    /// The ISR changes that were proposed.
     pub(crate) proposals: Arc<Mutex<Vec<AlterIsr>>>,
 }
 
@@ -69,14 +69,14 @@ impl Cluster {
         self.image.lock().brokers.insert(id, Arc::new(registration));
     }
 
-    /// The controller takes the broker out of service.
+    /// Fences the broker.
     pub(crate) fn fence(&self, id: BrokerId) {
         let mut image = self.image.lock();
         let registration = image.brokers.get_mut(&id).expect("the broker is registered");
         Arc::make_mut(registration).fenced = true;
     }
 
-    /// Where the broker's internal port is.
+    /// Sets the address of the broker's internal port.
     pub(crate) fn set_address(&self, id: BrokerId, address: String) {
         let mut image = self.image.lock();
         let registration = image.brokers.get_mut(&id).expect("the broker is registered");
@@ -154,7 +154,7 @@ impl Cluster {
         configs.insert(key.to_owned(), value.to_owned());
     }
 
-    /// Changes the partition's record; the partition epoch follows by itself.
+    /// Changes the partition's registration and increments its partition epoch.
     pub(crate) fn change(&self, tp: TopicPartition, change: impl FnOnce(&mut PartitionRegistration)) {
         let mut image = self.image.lock();
         let topic = image.topics.get_mut(&tp.topic_id).expect("the topic is there");
@@ -220,7 +220,7 @@ impl Broker {
         Self::start_on(cluster, id, BrokerEpoch(i64::from(id.0)), dir, 1)
     }
 
-    /// A broker with so many log directories.
+    /// Returns a broker with `disks` log directories.
     pub(crate) fn with_disks(cluster: &Cluster, id: BrokerId, disks: usize) -> Self {
         let dir = Arc::new(TempDir::new().expect("a temporary directory"));
         Self::start_on(cluster, id, BrokerEpoch(i64::from(id.0)), dir, disks)
@@ -325,7 +325,7 @@ pub(crate) async fn append(
     partition.append(produce(values, acks)).committed(soon()).await
 }
 
-/// Far enough that only a hang reaches it.
+/// Returns a deadline that only a hang reaches.
 pub(crate) fn soon() -> Instant {
     Instant::now() + Duration::from_secs(60)
 }
@@ -351,7 +351,7 @@ pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) 
     }
 }
 
-/// One fetch of a follower, with whatever follows from it: what a replication stream does.
+/// Runs one fetch of a follower and handles its response, as a replication stream would.
 pub(crate) async fn fetch_once(leader: &Broker, follower: &Broker, tp: TopicPartition) {
     let (from, to) = (leader.partition(tp), follower.partition(tp));
     let following = to.following().expect("the replica follows");
@@ -390,8 +390,8 @@ pub(crate) async fn fetch_once(leader: &Broker, follower: &Broker, tp: TopicPart
     }
 }
 
-/// Fetches until the leader has taken the follower into the ISR: it learns what the follower has synced from
-/// the fetch after, and that the controller agrees from the metadata.
+/// Fetches until the follower is in the ISR. The leader learns the follower's durable offset from the next fetch, and
+/// the controller's decision from the metadata.
 pub(crate) async fn join_isr(leader: &Broker, follower: &Broker, tp: TopicPartition) {
     let deadline = soon();
     while !leader.partition(tp).status().isr.contains(&follower.id) {

@@ -98,8 +98,7 @@ impl Node {
         self.broker.stop().await
     }
 
-    /// Back with the next epoch, out of the ISR until it has caught up: what the controller makes of a
-    /// registration.
+    /// Restarts with the next broker epoch, outside the ISR until it has caught up, as after a real registration.
     pub(crate) fn start_again(
         cluster: &Cluster,
         id: BrokerId,
@@ -125,7 +124,7 @@ pub(crate) async fn catch_up(nodes: &[Node]) {
     }
 }
 
-/// Waits until the controller has taken everybody into the ISR, and the leader knows.
+/// Waits until all replicas are in the ISR and the leader has seen that.
 pub(crate) async fn all_in_sync(nodes: &[Node], leader: &Partition) {
     let deadline = soon();
     while leader.status().isr.len() < ALL.len() {
@@ -141,7 +140,7 @@ pub(crate) async fn stop(nodes: Vec<Node>) {
     }
 }
 
-/// Waits until all replicas have and know the same, and compares it byte for byte.
+/// Waits until all replicas have the same offsets, and compares their logs byte for byte.
 pub(crate) async fn assert_same(nodes: &[Node], tp: TopicPartition) {
     let offsets = |node: &Node| node.broker.partition(tp).offsets();
     eventually("all replicas at the same offsets", || {

@@ -1,4 +1,4 @@
-//! What is committed: the high watermark of a leader, and of a follower.
+//! The high watermark of a leader and of a follower.
 
 use protocol::{BrokerEpoch, DirectoryId, LeaderEpoch, Offset};
 

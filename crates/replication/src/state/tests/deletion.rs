@@ -1,4 +1,4 @@
-//! Up to where records are gone everywhere.
+//! The low watermark, below which every live replica has deleted its records.
 
 use protocol::{LeaderEpoch, Offset};
 
@@ -66,7 +66,7 @@ fn records_are_gone_once_no_live_replica_has_them() {
     assert_eq!(replica.low_watermark(), Err(RoleError::NotLeader));
 }
 
-/// Its next word may be the next record that somebody writes.
+/// Such a follower may not fetch again until the next record is produced.
 #[test]
 fn a_follower_that_does_not_tell_is_not_waited_for() {
     let mut replica = Replica::leading(10, &[1, 2]);

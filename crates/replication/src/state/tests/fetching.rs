@@ -1,4 +1,4 @@
-//! What a leader answers to a follower's position.
+//! The leader's responses to a follower's log position.
 
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 

@@ -1,4 +1,4 @@
-//! Who is in sync: joining, leaving, and proposals whose outcome is not known.
+//! ISR membership: joining, leaving, and proposals with an unknown outcome.
 
 use std::time::Duration;
 
@@ -54,7 +54,8 @@ fn fenced_and_stale_brokers_do_not_join() {
             current: BrokerEpoch(99)
         })
     );
-    // An epoch that the metadata does not show yet is heard, but does not join before it is shown.
+    // A fetch with a broker epoch that the metadata lacks is accepted, but the follower joins only once the metadata
+    // has it.
     let (_, effects) = replica
         .fetch_in(THREE, BrokerEpoch(120), 5, Some(4), 10, 10)
         .unwrap();
@@ -87,8 +88,8 @@ fn a_member_that_lags_leaves_and_counts_until_the_metadata_says_so() {
     assert_eq!(effects.high_watermark, Some(Offset(20)));
 }
 
-/// The controller decides by a higher `min.insync.replicas` that the leader has not heard of: who leaves stays
-/// eligible, and would lead without what the leader had acknowledged by the old minimum.
+/// The controller uses a higher `min.insync.replicas` that the leader has not seen yet. The removed follower stays in
+/// the ELR, and could be elected without the records that the leader acknowledged under the old minimum.
 #[test]
 fn a_smaller_set_comes_with_the_minimum_that_it_was_decided_by() {
     let mut replica = Replica::leading(10, &[1, 2, 3]);
@@ -107,7 +108,7 @@ fn a_smaller_set_comes_with_the_minimum_that_it_was_decided_by() {
     assert_eq!(replica.state.high_watermark(), Offset(10));
 }
 
-/// An attempt whose outcome was unknown was made after all, and its answer comes after the leader gave it up.
+/// An attempt with an unknown outcome was applied after all, and its response arrives after the leader has dropped it.
 #[test]
 fn a_follower_that_has_joined_counts_whenever_that_is_heard() {
     let mut replica = Replica::leading(10, &[1, 2]);
@@ -138,7 +139,7 @@ fn a_member_whose_disk_is_full_leaves_at_once_where_enough_are_left() {
     );
     replica.condition(TWO, false);
 
-    // At the high watermark, and still without room for what comes next.
+    // The follower is at the high watermark, but still has no disk space.
     assert_eq!(replica.ack(THREE, 10).propose_isr, None);
     replica.condition(THREE, false);
     assert!(
@@ -198,7 +199,7 @@ fn an_unknown_outcome_keeps_the_maximal_set_and_asks_the_same_again() {
     replica.decide(&change, Err(IsrError::Unknown));
     replica.now = replica.now.after(Duration::from_secs(1));
     assert_eq!(replica.tick().propose_isr.as_ref(), Some(&change));
-    // The first attempt may have been made, whatever the second is told.
+    // The first attempt may have been applied, whatever the response to the second one says.
     replica.decide(&change, Err(IsrError::Refused(ErrorCode::IneligibleReplica)));
     replica.appended(20, 20);
     assert_eq!(
@@ -206,7 +207,7 @@ fn an_unknown_outcome_keeps_the_maximal_set_and_asks_the_same_again() {
         None,
         "broker 3 may be in the ISR"
     );
-    // The record tells.
+    // The metadata resolves it.
     let (_, effects) = replica.apply(&record(Some(ME), 5, 9, &[1, 2]));
     assert_eq!(effects.high_watermark, Some(Offset(20)));
 }

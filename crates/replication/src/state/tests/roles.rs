@@ -1,4 +1,4 @@
-//! Which records of the metadata make a leader or a follower, and which do not.
+//! Which partition registrations make a replica a leader or a follower, and which are ignored.
 
 use protocol::{LeaderEpoch, Offset};
 
@@ -62,7 +62,7 @@ fn a_resigned_leader_refuses_until_the_metadata_says_it_leads() {
     assert!(matches!(replica.state.role(), Role::Follower(_)));
 }
 
-/// The image has waited for the disk while no controller was heard of, and the broker gave up meanwhile.
+/// The controller session timed out and the broker resigned while the image was waiting for the disk.
 #[test]
 fn an_image_from_before_the_resignation_makes_no_leader() {
     let mut replica = Replica::leading(10, &[1, 2]);

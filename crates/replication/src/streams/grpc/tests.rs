@@ -1,4 +1,4 @@
-//! The framing beside prost's, and both ends against tonic's generated ones.
+//! Compares the framing with prost's, and tests both ends against tonic's generated code.
 
 use bytes::{Buf, Bytes};
 use futures::stream::{self, BoxStream, StreamExt};
@@ -15,7 +15,7 @@ use super::chunks::{Chunks, SHARED_BYTES};
 use super::framing::{Decoder, encode};
 use super::{replicate, replication_server};
 
-/// With batches of these sizes, and fields before and behind theirs.
+/// Returns a message with batches of these sizes, and with fields before and after the batches.
 fn message(sizes: &[usize]) -> LeaderMessage {
     let data = |&size: &usize| PartitionData {
         topic_id: vec![7; 16].into(),
@@ -97,7 +97,8 @@ fn a_prefix_that_cannot_be_is_refused_at_once() {
     }
 }
 
-/// Refuses a follower that says nothing; answers each credit with batches of that size, and none with an error.
+/// A leader that rejects a follower that sends nothing. It responds to each credit with batches of that size, and to a
+/// credit of zero with an error.
 #[derive(Clone)]
 struct Echo;
 
@@ -128,7 +129,7 @@ fn serve(routes: Routes) -> Channel {
     Endpoint::from_shared(address).unwrap().connect_lazy()
 }
 
-/// What our client has heard, and the generated one.
+/// Returns the messages that our client and the generated client have received.
 async fn hear(leader: &Channel, credits: &[u64]) -> [Result<Vec<LeaderMessage>, Code>; 2] {
     let ask = |&credit| FollowerMessage {
         credit,

@@ -1,5 +1,5 @@
-//! Both sides of the streams against each other, over logs kept in memory, with messages that wait,
-//! connections that break, leaders that change, lanes that take turns and disks that take their time.
+//! Tests both stream state machines against each other on in-memory logs, with delayed messages, broken connections,
+//! leader changes, lane changes and slow disks.
 
 mod world;
 
@@ -70,8 +70,8 @@ fn run(lane: Lane, steps: &[Step]) {
     }
 }
 
-/// The leader is deposed while its disk reads for the follower, is cut, and has the next leader's records when the disk
-/// answers. The follower has not heard of that one.
+/// The leader is deposed during a read for the follower. When the read completes, its log has been truncated and has
+/// the new leader's records. The follower does not know of the new leader.
 fn deposed_while_reading(is_careless: bool) {
     let lane = Lane::InSync;
     let mut world = World::new(1, lane);
@@ -123,8 +123,8 @@ fn without_faults_no_append_is_refused_and_no_time_is_lost() {
     });
 }
 
-/// As where a disk was full for a moment. The same divergence at the same offset is no proof that cutting does not
-/// help.
+/// The disk may have been full briefly. The same divergence at the same offset then does not prove that truncation is
+/// useless.
 #[test]
 fn a_log_that_could_not_be_cut_once_is_cut_later() {
     let mut world = World::new(1, Lane::InSync);
@@ -191,8 +191,8 @@ fn the_high_watermark_is_told_without_credit() {
     assert_eq!(world.stream(lane).reads.len(), 1, "credit brings the read");
 }
 
-/// One partition keeps to a rate, by its leader's word or its follower's. The other one goes on, and so does it when its
-/// time has come, without anything else happening to it.
+/// One partition is throttled, by its leader or by its follower. The other partition continues, and the throttled one
+/// resumes after its delay without any other event.
 #[test]
 fn a_throttled_copy_holds_nothing_else_up() {
     let lane = Lane::CatchingUp;
@@ -201,7 +201,7 @@ fn a_throttled_copy_holds_nothing_else_up() {
         world.step(&Step::Throttle(0, leader, follower));
         for index in [0, 1] {
             world.step(&Step::Produce(index, 3));
-            // By others: the replica is behind, and stays on this lane.
+            // Other replicas advance the high watermark, so this replica lags and stays on this lane.
             world.with(index, |model| model.high_watermark = 3);
         }
         let copied = |world: &World| [0, 1].map(|index| world.with(index, |model| model.follower.len()));
@@ -263,10 +263,9 @@ fn what_was_never_sent_cannot_be_acknowledged() {
     world.with(0, |model| assert_eq!(model.high_watermark, 0));
 }
 
-/// Three partitions catch up over one lane while answers about one of them wait before those about the others. Each
-/// is let go as soon as it is at the high watermark, and what was on its way for it then is dropped: on the other lane
-/// it stays, and what is sent there arrives. (Where it came back to the same lane, the three of them could void each
-/// other's answers for ever.)
+/// Three partitions catch up on one lane, where the updates for one are queued before those for the others. Each moves
+/// to the other lane when it reaches the high watermark, and its updates in flight are dropped. It must then stay on
+/// that lane. If it returned, the three could invalidate each other's updates forever.
 #[test]
 fn a_replica_at_the_high_watermark_changes_its_lane_once() {
     let lane = Lane::CatchingUp;
@@ -317,9 +316,8 @@ fn a_replica_at_the_high_watermark_changes_its_lane_once() {
     assert_eq!(world.stream(Lane::InSync).follower.len(), 3);
 }
 
-/// The metadata says that the replica has left the ISR, and the lane that it is to leave hears of that late: after the
-/// other one has brought the log to the leader's history and what was then sent is committed. What the leader had said
-/// about the log before must not cut it then.
+/// The replica leaves the ISR, and its old lane learns that late: the other lane has already repaired the log and
+/// replicated records that are now committed. The leader's earlier divergence response must not truncate them.
 #[test]
 fn a_log_is_not_cut_by_an_answer_from_before_it_was_mended() {
     let mut world = World::new(1, Lane::InSync);
@@ -340,7 +338,8 @@ fn a_log_is_not_cut_by_an_answer_from_before_it_was_mended() {
     world.on(lane, &[Act::Command]);
     while world.with(0, |model| model.follower != model.leader) {
         assert!(world.now < Now(60_000), "nothing keeps the log from being mended");
-        // The lane hears of an append only after it has told of it, or it would let the replica go before.
+        // The lane must acknowledge an append before it handles its completion, or it would release the replica too
+        // early.
         let done: &[Act] = match world.stream(lane).done.front() {
             Some(Done::Mended { .. }) => &[Act::Done],
             _ => &[],
@@ -363,7 +362,7 @@ fn a_log_is_not_cut_by_an_answer_from_before_it_was_mended() {
     world.with(0, |model| assert!(model.is_settled()));
 }
 
-/// Notes what is fetched.
+/// A view that records which partitions are fetched.
 struct Noting<'a>(&'a Models, RefCell<Vec<TopicPartition>>);
 
 impl LeaderView for Noting<'_> {

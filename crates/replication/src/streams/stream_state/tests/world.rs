@@ -1,5 +1,5 @@
-//! A leader and its one follower with both lanes between them: everything that is on its way, and the steps by which it
-//! gets there.
+//! A model of a leader and one follower with both lanes between them: the messages and work in flight, and the steps
+//! that deliver them.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,10 +23,10 @@ pub(super) const WINDOW: u64 = 400;
 
 const LANES: [Lane; 2] = [Lane::InSync, Lane::CatchingUp];
 
-/// How long who keeps to a rate waits before it looks again.
+/// The delay before a throttled partition is checked again.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Rounds in which everything without a fault is done, after which whatever can meet has met.
+/// The number of fault-free rounds after which replication must have converged.
 const SETTLING_ROUNDS: usize = 2_000;
 
 pub(super) fn partition(index: usize) -> TopicPartition {
@@ -59,7 +59,7 @@ impl LeaderView for Models {
         wait(self.borrow()[&partition].leader_throttles)
     }
 
-    /// Fewer than a world may have, as on a broker with thousands.
+    /// Fewer than a test may have, as on a broker with thousands of partitions.
     fn share_of_heartbeat(&self, _: usize) -> usize {
         2
     }
@@ -81,7 +81,7 @@ fn wait(is_throttled: bool) -> Duration {
     if is_throttled { LOOK } else { Duration::ZERO }
 }
 
-/// What one lane does.
+/// One action of a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Act {
     /// The follower's lane takes the next assignment.
@@ -91,16 +91,16 @@ pub(super) enum Act {
     ToFollower,
     Order,
     Read,
-    /// A log does the next work.
+    /// A log performs the next operation.
     Work,
-    /// The disk refuses the next work: it is full, say.
+    /// The next log operation fails, for example on a full disk.
     Refuse,
-    /// The lane hears how work ended.
+    /// The lane receives the result of an operation.
     Done,
     Reconnect,
 }
 
-/// What may happen without a fault, in an order in which one thing leads to the next.
+/// The fault-free actions, in causal order.
 pub(super) const ACTS: [Act; 8] = [
     Act::Command,
     Act::Speak,
@@ -115,30 +115,30 @@ pub(super) const ACTS: [Act; 8] = [
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     Produce(usize, u8),
-    /// Another leader was elected that had everything committed and not the `lost` last of the rest.
+    /// A new leader is elected that has all committed records but lacks the last `lost` uncommitted ones.
     Elect {
         partition: usize,
         lost: u8,
     },
-    /// Likewise, and the follower's metadata lags.
+    /// The same election, but the follower's metadata lags.
     ElectUnheard {
         partition: usize,
         lost: u8,
     },
-    /// The follower hears of the leader that there is.
+    /// The follower learns of the current leader.
     Hear(usize),
     AdvanceStart(usize),
-    /// Whether the copy keeps to a rate from now on, and waits for it: at the leader, at the follower.
+    /// Sets whether the partition is throttled on the leader and on the follower.
     Throttle(usize, bool, bool),
     Flush(usize),
-    /// The metadata says anew whom the replica follows, and whether it is in sync: its lane. The epoch stays.
+    /// The metadata assigns the replica to a lane again, in the same leader epoch.
     Reassign(usize, Lane),
     On(Lane, Act),
     /// Milliseconds.
     Pass(u16),
 }
 
-/// What a lane is told, as by `FetcherManager`.
+/// A command to a lane, as `FetcherManager` would send it.
 #[derive(Clone, Copy, Debug)]
 enum Command {
     Assign(TopicPartition, LeaderEpoch, Serial),
@@ -149,7 +149,7 @@ enum Command {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Serial(u64);
 
-/// How work ended, before the lane has heard of it.
+/// The result of a log operation that the lane has not received yet.
 #[derive(Debug)]
 pub(super) enum Done {
     Appended {
@@ -164,7 +164,7 @@ pub(super) enum Done {
     },
 }
 
-/// Both ends of one stream, and what waits between them and behind them.
+/// Both ends of one stream, with their queued messages and work.
 pub(super) struct Stream {
     pub(super) leader: LeaderStream,
     pub(super) follower: FollowerStream,
@@ -172,7 +172,7 @@ pub(super) struct Stream {
     assigned: BTreeMap<TopicPartition, Serial>,
     pub(super) to_leader: VecDeque<StreamMessage>,
     pub(super) to_follower: VecDeque<News>,
-    /// Reads that were ordered, and what allowed them.
+    /// The pending reads, each with the result of its validation.
     pub(super) reads: VecDeque<(ReadOrder, Result<Judged, ErrorCode>)>,
     pub(super) work: VecDeque<Work>,
     pub(super) done: VecDeque<Done>,
@@ -195,7 +195,7 @@ impl Stream {
         }
     }
 
-    /// The next work ends: done by the log, or refused without being tried.
+    /// Finishes the next log operation. If `refused` is set, it fails without being tried.
     fn work(&mut self, models: &Models, refused: bool) {
         let Some(work) = self.work.pop_front() else {
             return;
@@ -282,7 +282,7 @@ pub(super) struct World {
     pub(super) models: Models,
     in_sync: Stream,
     catching_up: Stream,
-    /// On which lane each partition is to be, and by which assignment.
+    /// The lane of each partition, and the serial number of that assignment.
     places: BTreeMap<TopicPartition, (Lane, Serial)>,
     pub(super) now: Now,
     serial: u64,
@@ -385,7 +385,7 @@ impl World {
         }
     }
 
-    /// One lane does these, in turn.
+    /// Runs these actions on one lane, in order.
     pub(super) fn on(&mut self, lane: Lane, acts: &[Act]) {
         for &act in acts {
             self.step(&Step::On(lane, act));
@@ -410,7 +410,7 @@ impl World {
         self.assign(partition(index), lane);
     }
 
-    /// The lane hears of it when it takes its next command; lanes know nothing of each other.
+    /// Queues an assignment, which the lane sees with its next command. The lanes are independent.
     fn assign(&mut self, partition: TopicPartition, lane: Lane) {
         self.serial += 1;
         let serial = Serial(self.serial);
@@ -420,7 +420,7 @@ impl World {
         self.stream(lane).commands.push_back(command);
     }
 
-    /// The partition moved at the leader, which tells the tasks of both streams.
+    /// Notifies both streams that the partition has changed on the leader.
     pub(super) fn leader_progressed(&mut self, partition: TopicPartition) {
         for lane in LANES {
             self.stream(lane).leader.on_progress(partition);
@@ -496,7 +496,7 @@ impl World {
         }
     }
 
-    /// What a lane's follower wants done: work for the logs, and partitions on the other lane.
+    /// Collects the log operations and lane changes that a lane's follower requests.
     fn take_wishes(&mut self, lane: Lane) {
         let stream = self.stream(lane);
         while let Some(work) = stream.follower.take_work() {
@@ -509,7 +509,7 @@ impl World {
             .filter_map(|moved| Some((moved, stream.assigned.remove(&moved)?)))
             .collect();
         for (moved, serial) in moves {
-            // A later assignment has the last word, wherever the lane wanted the earlier one to be.
+            // Ignore the request if the partition has been assigned again since.
             if self.places[&moved].1 == serial {
                 self.assign(moved, lane.other());
             }
@@ -524,7 +524,7 @@ impl World {
         for model in self.models.borrow().values() {
             model.assert_invariants();
         }
-        // One batch beyond the credit a partition whose read was under way when it ran out.
+        // Allow one batch beyond the credit for each partition whose read was in flight when the credit ran out.
         let batch = BatchBuilder::default().build_records(&[(None, None)]).len();
         let allowed = WINDOW as usize + self.models.borrow().len() * batch;
         for stream in [&self.in_sync, &self.catching_up] {
@@ -536,7 +536,7 @@ impl World {
         }
     }
 
-    /// Everything that can happen without a fault happens until nothing more does.
+    /// Runs the fault-free actions until replication has converged.
     pub(super) fn settle(&mut self) {
         let partitions = self.models.borrow().len();
         for index in 0..partitions {
