@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 /// Operations smaller than this never wait.
 const BULK_BYTES: usize = 64 << 10;
 /// The number of waiters that keeps a worker busy for a whole time slice.
-const CROWD: usize = 16;
+const BUSY_WAITERS: usize = 16;
 
 /// A queue that admits large copies one at a time. Clones share the same queue.
 #[derive(Clone, Debug, Default)]
@@ -61,7 +61,7 @@ impl BulkQueue {
                 tokio::task::yield_now().await;
             }
             // The kernel's scheduler has the same problem: a woken thread waits until this thread's time slice ends.
-            if self.0.lock().waiting.len() > CROWD {
+            if self.0.lock().waiting.len() > BUSY_WAITERS {
                 std::thread::yield_now();
             }
         }

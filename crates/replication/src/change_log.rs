@@ -10,7 +10,7 @@ macro_rules! log_change {
     ($partition:expr, $change:ident, $($field:tt)+) => {{
         let partition = &$partition;
         let (topic, index) = (&partition.topic, partition.tp.partition);
-        if partition.shared.changes.has_line(crate::change_log::PartitionChange::$change) {
+        if partition.shared.changes.allows_info(crate::change_log::PartitionChange::$change) {
             tracing::info!(%topic, partition = %index, $($field)+);
         } else {
             tracing::debug!(%topic, partition = %index, $($field)+);
@@ -34,39 +34,39 @@ const BURST: Duration = Duration::from_secs(10);
 
 /// The rate limiter that decides which changes are logged at info level.
 #[derive(Debug, Default)]
-pub(crate) struct ChangeLog(Mutex<Burst>);
+pub(crate) struct ChangeLogLimiter(Mutex<Burst>);
 
 #[derive(Debug, Default)]
 struct Burst {
     since: Option<Instant>,
     lines: u32,
-    unsaid: Unsaid,
+    suppressed: SuppressedCounts,
 }
 
 /// Counts of the changes that were not logged at info level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Unsaid {
+struct SuppressedCounts {
     lead: u64,
     follow: u64,
     in_sync_sets: u64,
 }
 
-impl ChangeLog {
+impl ChangeLogLimiter {
     /// Returns whether this change may be logged at info level. If not, the change is counted as suppressed.
-    pub(crate) fn has_line(&self, change: PartitionChange) -> bool {
+    pub(crate) fn allows_info(&self, change: PartitionChange) -> bool {
         self.0.lock().take(change, Instant::now())
     }
 
     /// Logs the number of suppressed changes once the current burst has ended.
-    pub(crate) fn tell_unsaid(&self) {
-        let Some(unsaid) = self.0.lock().end(Instant::now()) else {
+    pub(crate) fn log_suppressed(&self) {
+        let Some(suppressed) = self.0.lock().end(Instant::now()) else {
             return;
         };
-        let Unsaid {
+        let SuppressedCounts {
             lead,
             follow,
             in_sync_sets,
-        } = unsaid;
+        } = suppressed;
         tracing::info!(
             lead,
             follow,
@@ -84,20 +84,20 @@ impl Burst {
             return true;
         }
         let count = match change {
-            PartitionChange::Leads => &mut self.unsaid.lead,
-            PartitionChange::Follows => &mut self.unsaid.follow,
-            PartitionChange::InSyncSet => &mut self.unsaid.in_sync_sets,
+            PartitionChange::Leads => &mut self.suppressed.lead,
+            PartitionChange::Follows => &mut self.suppressed.follow,
+            PartitionChange::InSyncSet => &mut self.suppressed.in_sync_sets,
         };
         *count += 1;
         false
     }
 
-    fn end(&mut self, now: Instant) -> Option<Unsaid> {
+    fn end(&mut self, now: Instant) -> Option<SuppressedCounts> {
         if now.duration_since(self.since?) < BURST {
             return None;
         }
-        let unsaid = std::mem::take(self).unsaid;
-        (unsaid != Unsaid::default()).then_some(unsaid)
+        let suppressed = std::mem::take(self).suppressed;
+        (suppressed != SuppressedCounts::default()).then_some(suppressed)
     }
 }
 
@@ -112,12 +112,12 @@ mod tests {
         assert_eq!(told.count(), LINES as usize);
         assert!(!burst.take(PartitionChange::Follows, began));
         assert_eq!(burst.end(began), None, "more may come");
-        let unsaid = Unsaid {
+        let suppressed = SuppressedCounts {
             lead: 1000 - u64::from(LINES),
             follow: 1,
             in_sync_sets: 0,
         };
-        assert_eq!(burst.end(began + BURST), Some(unsaid));
+        assert_eq!(burst.end(began + BURST), Some(suppressed));
         assert!(burst.take(PartitionChange::InSyncSet, began + BURST));
         assert_eq!(burst.end(began + 2 * BURST), None, "all were said");
     }

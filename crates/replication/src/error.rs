@@ -43,7 +43,7 @@ impl RoleError {
 
 /// The reason why a leader rejects a follower's fetch. A rejected fetch acknowledges nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FetchRefused {
+pub enum FollowerFetchError {
     /// The replica has the wrong role or leader epoch.
     #[error(transparent)]
     Role(#[from] RoleError),
@@ -75,7 +75,7 @@ pub enum FetchRefused {
     IncompleteLog,
 }
 
-impl FetchRefused {
+impl FollowerFetchError {
     /// Returns the Kafka error code.
     pub fn code(self) -> ErrorCode {
         match self {
@@ -91,7 +91,7 @@ impl FetchRefused {
 
 /// The reason why a client's request for offsets or records fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReadRefused {
+pub enum PartitionReadError {
     /// The replica has the wrong role or leader epoch.
     #[error(transparent)]
     Role(#[from] RoleError),
@@ -120,7 +120,7 @@ pub enum ReadRefused {
     Busy,
 }
 
-impl ReadRefused {
+impl PartitionReadError {
     /// Returns the Kafka error code.
     pub fn code(self) -> ErrorCode {
         match self {
@@ -136,7 +136,7 @@ impl ReadRefused {
 
 /// The reason why records were not appended or not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AppendRefused {
+pub enum PartitionAppendError {
     /// The replica has the wrong role or leader epoch, before or after the append.
     #[error(transparent)]
     Role(#[from] RoleError),
@@ -179,7 +179,7 @@ pub enum AppendRefused {
     Busy,
 }
 
-impl AppendRefused {
+impl PartitionAppendError {
     /// Returns the Kafka error code.
     pub fn code(self) -> ErrorCode {
         match self {
@@ -201,7 +201,7 @@ impl AppendRefused {
 
 /// The reason why a follower could not append its leader's batches or truncate its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReplicaError {
+pub enum ReplicationError {
     /// The replica no longer follows the leader of that epoch, so the data is discarded.
     #[error(transparent)]
     Role(#[from] RoleError),

@@ -12,7 +12,7 @@ use storage::{CompactionProgress, RemovalBounds};
 ///
 /// `last_epoch` and `log_end` are read together, so they identify one point in the log's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
+pub struct LogPosition {
     /// The leader epoch of the last batch, or `None` if the log is empty and knows no epoch.
     pub last_epoch: Option<LeaderEpoch>,
     /// The log end offset.
@@ -30,7 +30,7 @@ pub struct FollowerFetch {
     /// The leader epoch that the follower follows.
     pub leader_epoch: LeaderEpoch,
     /// The state of the follower's log.
-    pub position: Position,
+    pub position: LogPosition,
 }
 
 /// The leader's decision on a follower's fetch that it does not reject.
@@ -57,7 +57,7 @@ pub enum FetchVerdict {
 
 /// A snapshot of a follower replica: its leader and the state of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Following {
+pub struct FollowerSnapshot {
     /// The leader's broker id.
     pub leader: BrokerId,
     /// The leader's epoch.
@@ -68,27 +68,27 @@ pub struct Following {
     /// Whether the replica cannot accept records at the moment, for example because its disk is full.
     pub lacks_room: bool,
     /// The state of the replica's log.
-    pub position: Position,
+    pub position: LogPosition,
     /// How far the replica has compacted its log.
     pub compaction: CompactionProgress,
 }
 
 /// The status and capabilities that a follower reports in addition to its log position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FollowerCondition {
+pub struct FollowerStatus {
     /// Whether the follower cannot accept records at the moment, because it is out of disk space or file descriptors.
     pub lacks_room: bool,
     /// Whether the follower sends a fetch when only its log start offset has changed. Brokers of the first release do
     /// not, so DeleteRecords does not wait for them.
     pub tells_log_start: bool,
-    /// Whether the follower leaves the ELR on [`crate::FetchRefused::IncompleteLog`]. Brokers of older releases would
+    /// Whether the follower leaves the ELR on [`crate::FollowerFetchError::IncompleteLog`]. Brokers of older releases would
     /// retry forever.
     pub can_leave_elr: bool,
 }
 
 /// A consistent snapshot of a leader's epoch and offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Leading {
+pub struct LeaderOffsets {
     /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The log end offset.
@@ -127,13 +127,13 @@ pub trait ProgressListener: Send + Sync {
 }
 
 /// The component that fetches from leaders on behalf of this broker's follower replicas.
-pub trait Followers: Send + Sync {
+pub trait ReplicaFetcher: Send + Sync {
     /// Sets the leader, epoch and position from which the replica fetches, replacing any earlier assignment. `None`
     /// stops fetching.
     ///
     /// This is called on a disk thread, in the order of the role changes, and must not block. The partition itself
     /// rejects data of an earlier epoch that arrives later.
-    fn update(&self, partition: TopicPartition, following: Option<Following>);
+    fn update(&self, partition: TopicPartition, following: Option<FollowerSnapshot>);
 }
 
 /// An ISR change that a leader proposes to the controller. It is a compare-and-set on the leader epoch and the

@@ -34,22 +34,22 @@ mod time;
 mod waiters;
 
 pub use bulk_queue::BulkQueue;
-pub use error::{AppendRefused, FetchRefused, ReadRefused, ReplicaError, RoleError};
+pub use error::{FollowerFetchError, PartitionAppendError, PartitionReadError, ReplicationError, RoleError};
 pub use exchange::{
-    AlterIsr, AlteredPartition, AssignError, DirectoryChannel, FetchVerdict, FollowerCondition,
-    FollowerFetch, Followers, Following, IsrChannel, IsrError, Leading, Position, ProgressListener,
+    AlterIsr, AlteredPartition, AssignError, DirectoryChannel, FetchVerdict, FollowerFetch, FollowerSnapshot,
+    FollowerStatus, IsrChannel, IsrError, LeaderOffsets, LogPosition, ProgressListener, ReplicaFetcher,
     ReplicaRead,
 };
 pub use listeners::Subscription;
 pub use manager::{LogDirectory, LogInDirectory, ReplicaManager, ReplicaManagerConfig};
 pub use partition::{
-    Acks, AppendTicket, EndTransaction, EpochEnd, FetchRead, FetchedRecords, Isolation, NoRoom, Partition,
-    PartitionOffsets, PartitionStatus, ProduceAppend, ReplicaRole, Traffic, TrafficCounts,
+    Acks, AppendTicket, DiskFullError, EndTransaction, EpochEnd, FetchRead, FetchedRecords, Isolation,
+    Partition, PartitionOffsets, PartitionStatus, ProduceAppend, ReplicaRole, Traffic, TrafficCounts,
 };
-pub use shared::Lease;
+pub use shared::LeadershipLease;
 pub use state::{
-    Assignment, Brokers, Effects, EpochLookup, Facts, FollowerProgress, FollowerState, IsrState, LeaderState,
-    LogView, PartitionState, Proposal, Role, Transition,
+    Assignment, BrokerLookup, Effects, EpochLookup, EventContext, FollowerProgress, FollowerState, IsrState,
+    LeaderState, LogView, PartitionState, Proposal, Role, Transition,
 };
 pub use storage::{
     AbortedTransaction, CompactionProgress, Joining, OpenTransaction, Origin, Permit, ProducerEntry,

@@ -12,7 +12,7 @@ use crate::ProgressListener;
 /// The kind of change that a listener subscribes to. A listener is also notified of every kind that is listed after its
 /// own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Interest {
+pub(crate) enum ChangeKind {
     /// The durable offset has advanced. Only a follower's leader needs to know this.
     Durable,
     /// The log start or end offset has changed, or the disk has become full or has space again.
@@ -21,7 +21,7 @@ pub(crate) enum Interest {
     HighWatermark,
 }
 
-type Listener = (Interest, Arc<dyn ProgressListener>);
+type Listener = (ChangeKind, Arc<dyn ProgressListener>);
 
 /// A partition's listeners. Thousands of fetches may wait on one partition, and each subscribes and unsubscribes with
 /// every append, so neither operation scans the other listeners.
@@ -49,7 +49,7 @@ impl std::fmt::Debug for Subscription {
 impl Listeners {
     pub(crate) fn subscribe(
         self: &Arc<Self>,
-        interest: Interest,
+        interest: ChangeKind,
         listener: Arc<dyn ProgressListener>,
     ) -> Subscription {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
@@ -61,7 +61,7 @@ impl Listeners {
     }
 
     /// Notifies the listeners that subscribed to this kind of change.
-    pub(crate) fn tell(&self, partition: TopicPartition, moved: Interest) {
+    pub(crate) fn notify(&self, partition: TopicPartition, moved: ChangeKind) {
         for (interest, listener) in self.by_id.lock().values() {
             if moved >= *interest {
                 listener.progressed(partition);

@@ -2,10 +2,10 @@
 //! periodic work.
 
 mod directories;
+mod maintenance;
 mod moves;
 mod reconcile;
 mod unassigned;
-mod upkeep;
 
 pub use directories::{LogDirectory, LogInDirectory};
 
@@ -21,7 +21,7 @@ use storage::{LogManager, hints::HintStore};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Followers, IsrChannel, Lease, Partition, disk::DiskPool, shared::Shared};
+use crate::{IsrChannel, LeadershipLease, Partition, ReplicaFetcher, disk::DiskPool, shared::Shared};
 
 /// The maximum number of reads and one-off jobs that may wait for a disk thread.
 const WAITING_READS_MAX: usize = 16 * 1024;
@@ -43,7 +43,7 @@ pub struct ReplicaManagerConfig {
 
 /// The state of a replica that this broker hosts.
 #[derive(Clone, Debug)]
-enum Hosted {
+enum HostedReplica {
     Online(Arc<Partition>),
     /// The log cannot be opened. Requests get `KAFKA_STORAGE_ERROR` until the replica can be rebuilt.
     Offline,
@@ -56,13 +56,13 @@ pub struct ReplicaManager {
     lag_max: Duration,
     node_defaults: NodeDefaults,
     hints: Option<Arc<HintStore>>,
-    partitions: RwLock<HashMap<TopicPartition, Hosted>>,
+    partitions: RwLock<HashMap<TopicPartition, HostedReplica>>,
     /// Held while a metadata image is applied, so that images are applied one at a time.
-    applying: tokio::sync::Mutex<reconcile::Applied>,
+    applying: tokio::sync::Mutex<reconcile::LastApplied>,
     /// Whether high watermarks are being written to the hint store.
-    noting: AtomicBool,
+    saving_hints: AtomicBool,
     /// Replicas whose log directory is being reported to the controller.
-    telling: Mutex<HashSet<TopicPartition>>,
+    reporting_directory: Mutex<HashSet<TopicPartition>>,
     /// Replicas that were assigned to this broker in its last run, until the first image is applied.
     earlier_assignment: Mutex<HashSet<(DirectoryId, TopicPartition)>>,
     moves: moves::Moves,
@@ -102,17 +102,20 @@ impl ReplicaManager {
             hints: config.hints.map(Arc::new),
             partitions: RwLock::default(),
             applying: tokio::sync::Mutex::default(),
-            noting: AtomicBool::new(false),
-            telling: Mutex::default(),
+            saving_hints: AtomicBool::new(false),
+            reporting_directory: Mutex::default(),
             earlier_assignment: Mutex::default(),
             moves: moves::Moves::new(directories),
             stop: CancellationToken::new(),
             ticking: Mutex::default(),
         });
         let directory_changed = Arc::new(Notify::new());
-        let bell = Arc::clone(&directory_changed);
-        manager.shared.logs.on_directory_change(move || bell.notify_one());
-        let ticking = tokio::spawn(upkeep::keep_up(
+        let notifier = Arc::clone(&directory_changed);
+        manager
+            .shared
+            .logs
+            .on_directory_change(move || notifier.notify_one());
+        let ticking = tokio::spawn(maintenance::run_maintenance(
             Arc::downgrade(&manager),
             directory_changed,
             manager.stop.clone(),
@@ -123,8 +126,8 @@ impl ReplicaManager {
 
     /// Sets the fetcher for follower replicas. Call it once, before the first image is applied. The manager keeps only
     /// a weak reference, so the caller must keep the fetcher alive.
-    pub fn set_followers(&self, followers: &Arc<dyn Followers>) {
-        let first = self.shared.set_followers(followers);
+    pub fn set_fetcher(&self, followers: &Arc<dyn ReplicaFetcher>) {
+        let first = self.shared.set_fetcher(followers);
         debug_assert!(first, "followers are named once");
     }
 
@@ -153,8 +156,8 @@ impl ReplicaManager {
     /// returns the records of another topic with the same name.
     pub fn partition(&self, tp: TopicPartition) -> Result<Arc<Partition>, ErrorCode> {
         match self.partitions.read().get(&tp) {
-            Some(Hosted::Online(partition)) => return Ok(Arc::clone(partition)),
-            Some(Hosted::Offline) => return Err(ErrorCode::KafkaStorageError),
+            Some(HostedReplica::Online(partition)) => return Ok(Arc::clone(partition)),
+            Some(HostedReplica::Offline) => return Err(ErrorCode::KafkaStorageError),
             None => {}
         }
         let image = self.shared.image.load();
@@ -171,8 +174,8 @@ impl ReplicaManager {
     pub fn partitions(&self) -> Vec<Arc<Partition>> {
         let partitions = self.partitions.read();
         let online = partitions.values().filter_map(|hosted| match hosted {
-            Hosted::Online(partition) => Some(Arc::clone(partition)),
-            Hosted::Offline => None,
+            HostedReplica::Online(partition) => Some(Arc::clone(partition)),
+            HostedReplica::Offline => None,
         });
         online.collect()
     }
@@ -183,8 +186,8 @@ impl ReplicaManager {
         let partitions = self.partitions.read();
         let mut failed = self.shared.failed.lock();
         failed.retain(|tp| match partitions.get(tp) {
-            Some(Hosted::Online(partition)) => partition.is_failed(),
-            Some(Hosted::Offline) => true,
+            Some(HostedReplica::Online(partition)) => partition.is_failed(),
+            Some(HostedReplica::Offline) => true,
             None => false,
         });
         failed.iter().copied().collect()
@@ -196,7 +199,7 @@ impl ReplicaManager {
     }
 
     /// Returns the current leadership lease. Take it when an image is received, and pass it on with that image.
-    pub fn lease(&self) -> Lease {
+    pub fn lease(&self) -> LeadershipLease {
         self.shared.lease()
     }
 
@@ -235,7 +238,7 @@ impl ReplicaManager {
         let finished = tokio::task::spawn_blocking(move || {
             shared.writes.shutdown();
             shared.reads.shutdown();
-            upkeep::note_hints(store.as_deref(), hints, true);
+            maintenance::write_hints(store.as_deref(), hints, true);
         });
         if finished.await.is_err() {
             tracing::error!("the disk threads did not end in order");

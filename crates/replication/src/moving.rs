@@ -20,7 +20,7 @@ const CHUNK: usize = 1 << 20;
 const STEPS_MAX: usize = 1 << 20;
 
 /// The offsets and epochs of one of the two logs.
-pub(crate) struct Side<'a> {
+pub(crate) struct LogSummary<'a> {
     pub(crate) start: Offset,
     pub(crate) end: Offset,
     /// Epoch of the last batch.
@@ -30,7 +30,7 @@ pub(crate) struct Side<'a> {
 
 /// The next action that brings the future log closer to the current log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum CopyStep {
     /// The logs have nothing in common. Empty the future log and restart it at this offset.
     Restart(Offset),
     /// The current log diverges or ends at this offset. Truncate the future log to it.
@@ -42,24 +42,24 @@ pub(crate) enum Step {
 }
 
 /// Compares the logs and returns the next step. Each step reduces the difference while the current log is unchanged.
-pub(crate) fn next_step(current: &Side<'_>, future: &Side<'_>) -> Step {
+pub(crate) fn next_step(current: &LogSummary<'_>, future: &LogSummary<'_>) -> CopyStep {
     if future.end < current.start || future.start > current.start {
-        return Step::Restart(current.start);
+        return CopyStep::Restart(current.start);
     }
     let agreed = agreed_end(current, future).min(current.end);
     if agreed < future.start {
-        Step::Restart(current.start)
+        CopyStep::Restart(current.start)
     } else if agreed < future.end {
-        Step::Truncate(agreed)
+        CopyStep::Truncate(agreed)
     } else if future.end < current.end {
-        Step::Copy(future.end)
+        CopyStep::Copy(future.end)
     } else {
-        Step::Same
+        CopyStep::Same
     }
 }
 
 /// Returns the highest offset up to which the future log can match the current log (KIP-101, KIP-279).
-fn agreed_end(current: &Side<'_>, future: &Side<'_>) -> Offset {
+fn agreed_end(current: &LogSummary<'_>, future: &LogSummary<'_>) -> Offset {
     let Some(epoch) = future.last_epoch else {
         return future.end;
     };
@@ -76,11 +76,11 @@ fn agreed_end(current: &Side<'_>, future: &Side<'_>) -> Offset {
 
 /// The result of one copy step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum CopyProgress {
     /// `bytes` bytes were copied. `whole_chunk` is true if the chunk size limited the read.
     Copied { bytes: u64, whole_chunk: bool },
     /// One of the logs was truncated, so they must be compared again.
-    Cut,
+    Truncated,
     /// The logs have the same records.
     Same,
 }
@@ -114,7 +114,7 @@ impl From<AppendError> for MoveError {
 impl MoveError {
     /// Whether a retry may succeed: disk space or file descriptors ran out, or the current log was truncated during the
     /// read.
-    pub(crate) fn may_pass(&self) -> bool {
+    pub(crate) fn is_retriable(&self) -> bool {
         match self {
             Self::Storage(StorageError::OffsetOutOfRange { .. }) => true,
             Self::Storage(error) => error.is_exhaustion(),
@@ -125,27 +125,27 @@ impl MoveError {
 }
 
 /// Takes one step. Blocks on the disk.
-pub(crate) fn take_step(current: &Log, future: &Log) -> Result<Progress, MoveError> {
+pub(crate) fn take_step(current: &Log, future: &Log) -> Result<CopyProgress, MoveError> {
     // Read the generation before comparing the logs.
     let generation = current.generation();
     let (current_epochs, future_epochs) = (LogEpochs(current), LogEpochs(future));
     match next_step(&side(current, &current_epochs), &side(future, &future_epochs)) {
-        Step::Restart(at) => {
+        CopyStep::Restart(at) => {
             future.truncate_fully_and_start_at(at)?;
-            Ok(Progress::Cut)
+            Ok(CopyProgress::Truncated)
         }
-        Step::Truncate(to) => {
+        CopyStep::Truncate(to) => {
             future.truncate_to(to)?;
-            Ok(Progress::Cut)
+            Ok(CopyProgress::Truncated)
         }
-        Step::Copy(from) => copy(current, future, from, generation),
-        Step::Same => Ok(Progress::Same),
+        CopyStep::Copy(from) => copy(current, future, from, generation),
+        CopyStep::Same => Ok(CopyProgress::Same),
     }
 }
 
 /// Appends the current log's batches from `from` on to the future log, unless the current log was truncated after the
 /// comparison.
-fn copy(current: &Log, future: &Log, from: Offset, generation: u64) -> Result<Progress, MoveError> {
+fn copy(current: &Log, future: &Log, from: Offset, generation: u64) -> Result<CopyProgress, MoveError> {
     // Read up to the current end offset, so that the copy catches up even with continuous writes.
     let upper = current.log_end_offset();
     let read = current.read(ReadRequest {
@@ -156,7 +156,7 @@ fn copy(current: &Log, future: &Log, from: Offset, generation: u64) -> Result<Pr
     });
     if current.generation() != generation {
         // The log was truncated, so the batches may not continue the future log's history.
-        return Ok(Progress::Cut);
+        return Ok(CopyProgress::Truncated);
     }
     let read = read?;
     let whole_chunk = read.next_offset < upper && !read.bytes.is_empty();
@@ -166,15 +166,15 @@ fn copy(current: &Log, future: &Log, from: Offset, generation: u64) -> Result<Pr
         // The future log has no readers yet, so its completed transactions can be treated as committed.
         future.last_stable_offset(appended.next_offset);
     }
-    Ok(Progress::Copied { bytes, whole_chunk })
+    Ok(CopyProgress::Copied { bytes, whole_chunk })
 }
 
 /// Returns the offset at which the future log diverges although the last epochs match: it has a batch of an earlier
 /// epoch where the current log is already in a later one. Older releases made such copies, because they did not check
 /// for truncation during a read. Their unfinished moves are resumed by this release.
-fn parting(current: &Log, future: &Log) -> Result<Option<Offset>, MoveError> {
+fn divergence_offset(current: &Log, future: &Log) -> Result<Option<Offset>, MoveError> {
     let start = current.log_start_offset().max(future.log_start_offset());
-    let mut parting = None;
+    let mut divergence_offset = None;
     let mut last = last_epoch(future, future.log_end_offset());
     while let Some(epoch) = last {
         let before = LeaderEpoch(epoch.get() - 1);
@@ -186,11 +186,11 @@ fn parting(current: &Log, future: &Log) -> Result<Option<Offset>, MoveError> {
             break;
         }
         if there.max(start) < here && has_batch(future, there.max(start), here)? {
-            parting = Some(there.max(start));
+            divergence_offset = Some(there.max(start));
         }
         last = future.epoch_at(Offset(here.0 - 1));
     }
-    Ok(parting)
+    Ok(divergence_offset)
 }
 
 /// Whether any batch between the two offsets has survived compaction.
@@ -204,9 +204,9 @@ fn has_batch(log: &Log, from: Offset, upper: Offset) -> Result<bool, StorageErro
     Ok(read.first.is_some())
 }
 
-fn side<'a>(log: &Log, epochs: &'a LogEpochs<'_>) -> Side<'a> {
+fn side<'a>(log: &Log, epochs: &'a LogEpochs<'_>) -> LogSummary<'a> {
     let end = log.log_end_offset();
-    Side {
+    LogSummary {
         start: log.log_start_offset(),
         end,
         last_epoch: last_epoch(log, end),
@@ -221,12 +221,12 @@ pub(crate) fn settle(current: &Log, future: &Log) -> Result<u64, MoveError> {
     let mut copied = 0;
     loop {
         match take_step(current, future)? {
-            Progress::Same => match parting(current, future)? {
+            CopyProgress::Same => match divergence_offset(current, future)? {
                 None => break,
                 Some(offset) => future.truncate_to(offset)?,
             },
-            Progress::Copied { bytes, .. } => copied += bytes,
-            Progress::Cut => {}
+            CopyProgress::Copied { bytes, .. } => copied += bytes,
+            CopyProgress::Truncated => {}
         }
         steps.next().ok_or(MoveError::Stuck)?;
     }
@@ -276,7 +276,7 @@ mod tests {
     }
 
     /// Returns the next step for two logs, each given as (start offset, epochs, end offset).
-    fn step(current: (i64, &[(i32, i64)], i64), future: (i64, &[(i32, i64)], i64)) -> Step {
+    fn step(current: (i64, &[(i32, i64)], i64), future: (i64, &[(i32, i64)], i64)) -> CopyStep {
         let epochs = |(_, starts, end): (i64, &[(i32, i64)], i64)| Epochs {
             starts: starts.to_vec(),
             end,
@@ -291,7 +291,7 @@ mod tests {
                 last.map(|&(epoch, _)| LeaderEpoch(epoch)),
             )
         };
-        let with = |(start, end, last_epoch), epochs| Side {
+        let with = |(start, end, last_epoch), epochs| LogSummary {
             start,
             end,
             last_epoch,
@@ -347,7 +347,7 @@ mod tests {
             write(&current, 1, value);
         }
         let copied = copy(&current, &future, Offset(2), generation);
-        assert_eq!(copied.expect("no fault"), Progress::Cut);
+        assert_eq!(copied.expect("no fault"), CopyProgress::Truncated);
         assert_eq!(future.log_end_offset(), Offset(2));
         settle(&current, &future).expect("settled");
         assert_eq!(all(&future), all(&current));
@@ -373,11 +373,11 @@ mod tests {
     #[test]
     fn a_copy_is_taken_on_until_it_is_the_same() {
         let current: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (2, 50)], 100);
-        assert_eq!(step(current, (0, &[], 0)), Step::Copy(Offset(0)));
-        assert_eq!(step(current, (0, &[(0, 0)], 40)), Step::Copy(Offset(40)));
-        assert_eq!(step(current, (0, &[(0, 0)], 50)), Step::Copy(Offset(50)));
-        assert_eq!(step(current, (0, &[(0, 0), (2, 50)], 100)), Step::Same);
-        assert_eq!(step((7, &[], 7), (7, &[], 7)), Step::Same);
+        assert_eq!(step(current, (0, &[], 0)), CopyStep::Copy(Offset(0)));
+        assert_eq!(step(current, (0, &[(0, 0)], 40)), CopyStep::Copy(Offset(40)));
+        assert_eq!(step(current, (0, &[(0, 0)], 50)), CopyStep::Copy(Offset(50)));
+        assert_eq!(step(current, (0, &[(0, 0), (2, 50)], 100)), CopyStep::Same);
+        assert_eq!(step((7, &[], 7), (7, &[], 7)), CopyStep::Same);
     }
 
     #[test]
@@ -385,30 +385,30 @@ mod tests {
         let copy: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (1, 50)], 80);
         // Epoch 1 ended at offset 60, where epoch 3 started.
         let current: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (1, 50), (3, 60)], 100);
-        assert_eq!(step(current, copy), Step::Truncate(Offset(60)));
+        assert_eq!(step(current, copy), CopyStep::Truncate(Offset(60)));
         // The current log has no epoch 1.
         let current: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (3, 30)], 100);
-        assert_eq!(step(current, copy), Step::Truncate(Offset(30)));
+        assert_eq!(step(current, copy), CopyStep::Truncate(Offset(30)));
         // Shorter, with the same epochs.
         let current: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (1, 50)], 70);
-        assert_eq!(step(current, copy), Step::Truncate(Offset(70)));
+        assert_eq!(step(current, copy), CopyStep::Truncate(Offset(70)));
         // The current log is empty.
-        assert_eq!(step((0, &[], 0), copy), Step::Truncate(Offset(0)));
+        assert_eq!(step((0, &[], 0), copy), CopyStep::Truncate(Offset(0)));
     }
 
     #[test]
     fn a_copy_that_does_not_reach_the_log_begins_anew() {
         let current: (i64, &[(i32, i64)], i64) = (60, &[(1, 60)], 100);
-        assert_eq!(step(current, (0, &[(0, 0)], 40)), Step::Restart(Offset(60)));
+        assert_eq!(step(current, (0, &[(0, 0)], 40)), CopyStep::Restart(Offset(60)));
         assert_eq!(
             step(current, (0, &[(0, 0), (1, 50)], 70)),
-            Step::Copy(Offset(70)),
+            CopyStep::Copy(Offset(70)),
             "the older beginning goes at the end"
         );
         // The current log was restarted at a lower offset.
         assert_eq!(
             step((20, &[(2, 20)], 30), (60, &[(1, 60)], 100)),
-            Step::Restart(Offset(20))
+            CopyStep::Restart(Offset(20))
         );
     }
 }

@@ -16,16 +16,16 @@
 
 mod append;
 mod cleanup;
-mod copying;
 mod delete;
-mod judged;
+mod disk_space;
 mod lead;
 mod read;
+mod read_guard;
 mod replicate;
 mod role;
-mod room;
 mod status;
 mod tail;
+mod throttling;
 mod traffic;
 mod transactions;
 
@@ -37,29 +37,29 @@ use protocol::{LeaderEpoch, Offset, TopicName, TopicPartition};
 use storage::{FlushFailed, FlushListener, Log, StorageError};
 
 pub use append::{Acks, AppendTicket, ProduceAppend};
-pub(crate) use copying::Copying;
+pub use disk_space::DiskFullError;
 pub use read::{EpochEnd, FetchRead, FetchedRecords, Isolation};
 pub(crate) use replicate::append_following;
-pub(crate) use role::Standing;
-pub use room::NoRoom;
+pub(crate) use role::RoleAssignment;
 pub(crate) use status::ReplicaCounts;
 pub use status::{PartitionOffsets, PartitionStatus, ReplicaRole};
 pub(crate) use tail::TailBudget;
+pub(crate) use throttling::ThrottleConfig;
 pub use traffic::{Traffic, TrafficCounts};
 pub use transactions::EndTransaction;
 
 use crate::{
-    AlterIsr, AppendRefused, Effects, EpochLookup, Facts, LogView, PartitionState, Position,
+    AlterIsr, Effects, EpochLookup, EventContext, LogPosition, LogView, PartitionAppendError, PartitionState,
     ProgressListener, RoleError,
     change_log::log_change,
     disk::{Blocking, Strand},
-    listeners::{Interest, Listeners, Subscription},
+    listeners::{ChangeKind, Listeners, Subscription},
     metric_names,
     shared::Shared,
-    waiters::{Due, Waiters},
+    waiters::{ReadyResponse, Waiters},
 };
-use delete::Deletion;
-use tail::Tail;
+use delete::PendingDeletion;
+use tail::TailCache;
 
 /// A partition's replica on this broker.
 pub struct Partition {
@@ -69,13 +69,13 @@ pub struct Partition {
     log: ArcSwap<Log>,
     strand: Strand,
     shared: Arc<Shared>,
-    core: Mutex<Core>,
+    core: Mutex<PartitionCore>,
     listeners: Arc<Listeners>,
     traffic: Traffic,
     me: Weak<Self>,
 }
 
-struct Core {
+struct PartitionCore {
     state: PartitionState,
     /// The log end offset as of the last completed change, and the durable offset.
     end: Offset,
@@ -90,12 +90,12 @@ struct Core {
     /// `acks=1`: waiting for the leader's durable offset.
     durable_here: Waiters,
     /// DeleteRecords: waiting for the followers.
-    deletions: Vec<Deletion>,
+    deletions: Vec<PendingDeletion>,
     /// The cache of the newest batches, from which a leader serves its followers.
-    tail: Tail,
+    tail: TailCache,
     /// Whether the disk accepts writes.
-    room: Room,
-    copying: Copying,
+    room: DiskStatus,
+    copying: ThrottleConfig,
     /// The high watermark that was last given to the hint store. Having no hint is equivalent to a hint of zero.
     hinted: Offset,
     /// The leader epoch and the highest follower log start offset for which retention was applied ahead of its
@@ -105,14 +105,14 @@ struct Core {
 
 /// Whether a replica's disk has space, judging by the last write and the last flush.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Room {
+struct DiskStatus {
     /// Whether the last append or truncation ran out of disk space or file descriptors.
     refuses_writes: bool,
     /// Whether the last flush ran out of disk space or file descriptors.
     refuses_flushes: bool,
 }
 
-impl Room {
+impl DiskStatus {
     fn is_lacking(self) -> bool {
         self.refuses_writes || self.refuses_flushes
     }
@@ -120,8 +120,8 @@ impl Room {
 
 /// Actions that run after the core's lock is released.
 #[derive(Default)]
-struct After {
-    due: Vec<Due>,
+struct DeferredActions {
+    due: Vec<ReadyResponse>,
     propose: Option<AlterIsr>,
     durable_moved: bool,
     moved: bool,
@@ -147,7 +147,7 @@ impl EpochLookup for LogEpochs<'_> {
     }
 }
 
-impl Core {
+impl PartitionCore {
     fn view(&self, log: &Log) -> LogView {
         LogView {
             // Retention can advance it at any time, but never past the high watermark.
@@ -161,7 +161,7 @@ impl Core {
     ///
     /// If this picks up the result of a completed flush, it also notifies the listeners. The flush callback would find
     /// no change, and a follower's leader would wait forever for the acknowledgement.
-    fn refresh(&mut self, log: &Log, after: &mut After) {
+    fn refresh(&mut self, log: &Log, after: &mut DeferredActions) {
         let before = (self.end, self.durable);
         self.end = log.log_end_offset();
         self.durable = log.durable_offset().min(self.end);
@@ -173,15 +173,15 @@ impl Core {
     fn event(
         &mut self,
         partition: &Partition,
-        after: &mut After,
-        event: impl FnOnce(&mut PartitionState, &Facts<'_>) -> Effects,
+        after: &mut DeferredActions,
+        event: impl FnOnce(&mut PartitionState, &EventContext<'_>) -> Effects,
     ) {
         let image = partition.shared.image.load();
         let log = self.view(&partition.log.load());
         // The log start offset may have passed the high watermark. Deleted records were committed.
         after.high_watermark_moved |= self.state.on_log_start(log.start);
         after.moved |= std::mem::replace(&mut self.start, log.start) != log.start;
-        let facts = Facts {
+        let facts = EventContext {
             log,
             brokers: &**image,
             now: partition.shared.now(),
@@ -202,15 +202,15 @@ impl Core {
                 .last_stable_offset(self.state.high_watermark());
         }
         if effects.fell_under_min_isr {
-            let why = AppendRefused::NotEnoughReplicasAfterAppend;
-            self.committed.refuse_all(why, &mut after.due);
+            let why = PartitionAppendError::NotEnoughReplicasAfterAppend;
+            self.committed.fail_all(why, &mut after.due);
         }
         after.propose = effects.propose_isr.or_else(|| after.propose.take());
         self.release_deletions(&facts);
     }
 
     /// Picks up the log's durable offset, and completes the `acks=1` requests that it covers.
-    fn durable_moved(&mut self, log: &Log, after: &mut After) {
+    fn durable_moved(&mut self, log: &Log, after: &mut DeferredActions) {
         let durable = log.durable_offset().min(self.end);
         if durable > self.durable {
             self.durable = durable;
@@ -221,16 +221,16 @@ impl Core {
 
     /// Fails all waiting produce and DeleteRecords requests and clears the tail cache, because the replica is no longer
     /// the leader.
-    fn abandon_producers(&mut self, why: RoleError, after: &mut After) {
-        self.committed.refuse_all(why.into(), &mut after.due);
-        self.durable_here.refuse_all(why.into(), &mut after.due);
-        self.abandon_deletions(why);
+    fn fail_pending_requests(&mut self, why: RoleError, after: &mut DeferredActions) {
+        self.committed.fail_all(why.into(), &mut after.due);
+        self.durable_here.fail_all(why.into(), &mut after.due);
+        self.fail_deletions(why);
         self.tail.clear();
     }
 
-    fn position(&self, log: &Log) -> Position {
+    fn position(&self, log: &Log) -> LogPosition {
         let view = self.view(log);
-        Position {
+        LogPosition {
             last_epoch: self.last_epoch,
             log_end: view.end,
             durable: view.durable,
@@ -271,7 +271,7 @@ impl Partition {
             topic,
             strand: shared.writes.strand(),
             shared: Arc::clone(shared),
-            core: Mutex::new(Core {
+            core: Mutex::new(PartitionCore {
                 state,
                 end: view.end,
                 durable: view.durable,
@@ -280,9 +280,9 @@ impl Partition {
                 committed: Waiters::default(),
                 durable_here: Waiters::default(),
                 deletions: Vec::new(),
-                tail: Tail::new(&shared.tails),
-                room: Room::default(),
-                copying: Copying::default(),
+                tail: TailCache::new(&shared.tails),
+                room: DiskStatus::default(),
+                copying: ThrottleConfig::default(),
                 hinted: remembered.unwrap_or(Offset::ZERO),
                 retention_checked: None,
             }),
@@ -320,7 +320,7 @@ impl Partition {
     }
 
     /// Runs the actions that an event produced. It must not be called under the core's lock.
-    fn carry_out(&self, after: After) {
+    fn run_deferred(&self, after: DeferredActions) {
         for due in after.due {
             due.send();
         }
@@ -328,11 +328,11 @@ impl Partition {
             self.flush(Blocking::Forbidden);
         }
         if after.high_watermark_moved {
-            self.listeners.tell(self.tp, Interest::HighWatermark);
+            self.listeners.notify(self.tp, ChangeKind::HighWatermark);
         } else if after.moved {
-            self.listeners.tell(self.tp, Interest::Log);
+            self.listeners.notify(self.tp, ChangeKind::Log);
         } else if after.durable_moved {
-            self.listeners.tell(self.tp, Interest::Durable);
+            self.listeners.notify(self.tp, ChangeKind::Durable);
         }
         if let Some(change) = after.propose {
             self.propose(change);
@@ -370,21 +370,21 @@ impl Partition {
             if let Err(error) = &outcome {
                 log_change!(partition, InSyncSet, %error, "ISR change not made");
             }
-            let mut after = After::default();
+            let mut after = DeferredActions::default();
             partition
                 .core
                 .lock()
                 .event(&partition, &mut after, |state, facts| {
                     state.on_alter_isr_result(&change, outcome, facts)
                 });
-            partition.carry_out(after);
+            partition.run_deferred(after);
         });
     }
 
     /// Runs the periodic work: the follower lag check, retries and time-based flushes.
     pub(crate) fn tick(&self) {
         self.storage_failed_if_dead();
-        let mut after = After::default();
+        let mut after = DeferredActions::default();
         let proposes = {
             let mut core = self.core.lock();
             core.event(self, &mut after, PartitionState::on_tick);
@@ -395,7 +395,7 @@ impl Partition {
         if proposes {
             self.want_next_tick();
         }
-        self.carry_out(after);
+        self.run_deferred(after);
     }
 
     fn want_next_tick(&self) {
@@ -404,17 +404,17 @@ impl Partition {
 
     /// Subscribes to every change of the log end offset, the durable offset, the high watermark and the role.
     pub fn subscribe_append(&self, listener: Arc<dyn ProgressListener>) -> Subscription {
-        self.listeners.subscribe(Interest::Durable, listener)
+        self.listeners.subscribe(ChangeKind::Durable, listener)
     }
 
     /// Subscribes to the changes that a leader sends to its followers, which exclude the durable offset.
     pub(crate) fn subscribe_log(&self, listener: Arc<dyn ProgressListener>) -> Subscription {
-        self.listeners.subscribe(Interest::Log, listener)
+        self.listeners.subscribe(ChangeKind::Log, listener)
     }
 
     /// Subscribes to changes of the high watermark and the role, which is what a waiting fetch needs.
     pub fn subscribe_high_watermark(&self, listener: Arc<dyn ProgressListener>) -> Subscription {
-        self.listeners.subscribe(Interest::HighWatermark, listener)
+        self.listeners.subscribe(ChangeKind::HighWatermark, listener)
     }
 }
 
@@ -432,18 +432,18 @@ impl FlushListener for Partition {
                 self.core.lock().room.refuses_flushes = true;
                 self.want_next_tick();
                 // Report this to the leader, so that it does not wait for this replica.
-                self.listeners.tell(self.tp, Interest::Log);
+                self.listeners.notify(self.tp, ChangeKind::Log);
             }
             return;
         }
-        let mut after = After::default();
+        let mut after = DeferredActions::default();
         {
             let mut core = self.core.lock();
             after.moved |= std::mem::take(&mut core.room.refuses_flushes);
             core.durable_moved(&self.log.load(), &mut after);
             core.event(self, &mut after, PartitionState::on_log_progress);
         }
-        self.carry_out(after);
-        self.spare_page_cache();
+        self.run_deferred(after);
+        self.evict_page_cache();
     }
 }

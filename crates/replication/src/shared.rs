@@ -13,8 +13,8 @@ use storage::LogManager;
 use tokio::sync::watch;
 
 use crate::{
-    BulkQueue, DirectoryChannel, Followers, IsrChannel, Now,
-    change_log::ChangeLog,
+    BulkQueue, DirectoryChannel, IsrChannel, Now, ReplicaFetcher,
+    change_log::ChangeLogLimiter,
     disk::{DiskBusy, DiskPool},
     partition::TailBudget,
     throttles::Throttles,
@@ -24,7 +24,7 @@ use crate::{
 /// because it was fenced or must assume so. Every role assignment carries a lease, and makes the replica a leader only
 /// if that lease is still current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lease(u64);
+pub struct LeadershipLease(u64);
 
 pub(crate) struct Shared {
     pub(crate) broker: BrokerId,
@@ -48,7 +48,7 @@ pub(crate) struct Shared {
     pub(crate) image: ArcSwap<ClusterImage>,
     my_epoch: AtomicI64,
     leases_ended: AtomicU64,
-    followers: OnceLock<Weak<dyn Followers>>,
+    followers: OnceLock<Weak<dyn ReplicaFetcher>>,
     directories: OnceLock<Arc<dyn DirectoryChannel>>,
     /// Counts replicas and log directories that failed.
     pub(crate) failures: watch::Sender<u64>,
@@ -58,7 +58,7 @@ pub(crate) struct Shared {
     /// Replicas that may have a retry pending. The next tick processes them out of turn.
     pub(crate) retrying: Mutex<HashSet<TopicPartition>>,
     /// The rate limiter for logging role and ISR changes.
-    pub(crate) changes: ChangeLog,
+    pub(crate) changes: ChangeLogLimiter,
     started: Instant,
 }
 
@@ -89,7 +89,7 @@ impl Shared {
             failures: watch::Sender::default(),
             failed: Mutex::default(),
             retrying: Mutex::default(),
-            changes: ChangeLog::default(),
+            changes: ChangeLogLimiter::default(),
             started: Instant::now(),
         }
     }
@@ -123,8 +123,8 @@ impl Shared {
         BrokerEpoch(self.my_epoch.swap(epoch.0, Ordering::AcqRel))
     }
 
-    pub(crate) fn lease(&self) -> Lease {
-        Lease(self.leases_ended.load(Ordering::Acquire))
+    pub(crate) fn lease(&self) -> LeadershipLease {
+        LeadershipLease(self.leases_ended.load(Ordering::Acquire))
     }
 
     /// Ends the current lease. Call it before resigning the replicas: a replica that takes a role concurrently then
@@ -133,7 +133,7 @@ impl Shared {
         self.leases_ended.fetch_add(1, Ordering::AcqRel);
     }
 
-    pub(crate) fn followers(&self) -> Option<Arc<dyn Followers>> {
+    pub(crate) fn followers(&self) -> Option<Arc<dyn ReplicaFetcher>> {
         self.followers.get()?.upgrade()
     }
 
@@ -148,7 +148,7 @@ impl Shared {
     }
 
     /// Sets the fetcher. Returns false if one was already set.
-    pub(crate) fn set_followers(&self, followers: &Arc<dyn Followers>) -> bool {
+    pub(crate) fn set_fetcher(&self, followers: &Arc<dyn ReplicaFetcher>) -> bool {
         self.followers.set(Arc::downgrade(followers)).is_ok()
     }
 }

@@ -1,4 +1,4 @@
-//! The state machine of one replica. It is pure: it takes events and [`Facts`] and returns [`Effects`], and uses no
+//! The state machine of one replica. It is pure: it takes events and [`EventContext`] and returns [`Effects`], and uses no
 //! clock, file, socket, task or randomness. The shell ([`crate::Partition`]) and the simulation both drive this same
 //! code.
 
@@ -16,14 +16,14 @@ use metadata::PartitionRegistration;
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch};
 use storage::{CompactionProgress, RemovalBounds};
 
-pub use facts::{Brokers, EpochLookup, Facts, LogView};
+pub use facts::{BrokerLookup, EpochLookup, EventContext, LogView};
 pub use isr::{IsrState, Proposal};
 pub use leader::LeaderState;
 pub use progress::FollowerProgress;
 
 use crate::{
-    AlterIsr, AlteredPartition, FetchVerdict, FollowerCondition, FollowerFetch, IsrError,
-    error::{FetchRefused, ReadRefused, RoleError},
+    AlterIsr, AlteredPartition, FetchVerdict, FollowerFetch, FollowerStatus, IsrError,
+    error::{FollowerFetchError, PartitionReadError, RoleError},
 };
 
 /// A partition's registration, with the broker state and topic configuration that are needed to apply it.
@@ -155,7 +155,7 @@ impl PartitionState {
     pub fn apply_registration(
         &mut self,
         assignment: &Assignment<'_>,
-        facts: &Facts<'_>,
+        facts: &EventContext<'_>,
     ) -> (Transition, Effects) {
         let record = assignment.registration;
         if matches!(self.role, Role::Failed) {
@@ -185,7 +185,7 @@ impl PartitionState {
         (transition, effects)
     }
 
-    fn lead(&mut self, assignment: &Assignment<'_>, facts: &Facts<'_>) -> Transition {
+    fn lead(&mut self, assignment: &Assignment<'_>, facts: &EventContext<'_>) -> Transition {
         let epoch = assignment.registration.leader_epoch;
         match std::mem::replace(&mut self.role, Role::Unassigned) {
             Role::Leader(mut leader) if leader.epoch() == epoch => {
@@ -238,7 +238,7 @@ impl PartitionState {
     }
 
     /// Handles an advance of the log end offset or the durable offset.
-    pub fn on_log_progress(&mut self, facts: &Facts<'_>) -> Effects {
+    pub fn on_log_progress(&mut self, facts: &EventContext<'_>) -> Effects {
         let mut effects = Effects::default();
         self.advance(facts, &mut effects);
         effects
@@ -251,8 +251,8 @@ impl PartitionState {
         broker_epoch: BrokerEpoch,
         fetch: &FollowerFetch,
         epochs: &dyn EpochLookup,
-        facts: &Facts<'_>,
-    ) -> Result<(FetchVerdict, Effects), FetchRefused> {
+        facts: &EventContext<'_>,
+    ) -> Result<(FetchVerdict, Effects), FollowerFetchError> {
         let (high_watermark, removed_below) = (self.high_watermark, self.removal.removed_below);
         let leader = self.leader_mut()?;
         let verdict = leader.fetch(from, broker_epoch, fetch, removed_below, epochs, facts)?;
@@ -270,20 +270,20 @@ impl PartitionState {
         &mut self,
         from: BrokerId,
         leader_epoch: LeaderEpoch,
-        condition: FollowerCondition,
-        facts: &Facts<'_>,
+        condition: FollowerStatus,
+        facts: &EventContext<'_>,
     ) -> Effects {
         let mut effects = Effects::default();
         if let Ok(leader) = self.leader_mut()
             && leader.epoch() == leader_epoch
         {
-            effects.propose_isr = leader.hear_condition(from, condition, facts);
+            effects.propose_isr = leader.on_status(from, condition, facts);
         }
         effects
     }
 
     /// Returns the lowest log start offset of all live replicas, as reported in this leader epoch.
-    pub fn low_watermark(&self, facts: &Facts<'_>) -> Result<Offset, RoleError> {
+    pub fn low_watermark(&self, facts: &EventContext<'_>) -> Result<Offset, RoleError> {
         Ok(self.leader()?.low_watermark(facts))
     }
 
@@ -293,7 +293,7 @@ impl PartitionState {
         &mut self,
         change: &AlterIsr,
         outcome: Result<AlteredPartition, IsrError>,
-        facts: &Facts<'_>,
+        facts: &EventContext<'_>,
     ) -> Effects {
         let mut effects = Effects::default();
         let was_under = self.is_under_min_isr();
@@ -306,7 +306,7 @@ impl PartitionState {
     }
 
     /// Runs the periodic checks for follower lag and for proposals to retry.
-    pub fn on_tick(&mut self, facts: &Facts<'_>) -> Effects {
+    pub fn on_tick(&mut self, facts: &EventContext<'_>) -> Effects {
         let mut effects = Effects::default();
         if let Role::Leader(leader) = &mut self.role {
             effects.propose_isr = leader.tick(facts);
@@ -316,7 +316,7 @@ impl PartitionState {
     }
 
     /// Handles the high watermark that a follower receives from its leader.
-    pub fn on_leader_high_watermark(&mut self, high_watermark: Offset, facts: &Facts<'_>) -> Effects {
+    pub fn on_leader_high_watermark(&mut self, high_watermark: Offset, facts: &EventContext<'_>) -> Effects {
         if let Role::Follower(follower) = &mut self.role {
             follower.leader_high_watermark = follower.leader_high_watermark.max(high_watermark);
         }
@@ -375,7 +375,7 @@ impl PartitionState {
         self.role = Role::Unassigned;
     }
 
-    fn advance(&mut self, facts: &Facts<'_>, effects: &mut Effects) {
+    fn advance(&mut self, facts: &EventContext<'_>, effects: &mut Effects) {
         let reachable = match &self.role {
             Role::Leader(leader) => leader.committable(facts),
             Role::Follower(follower) => Some(follower.leader_high_watermark.min(facts.log.end)),
@@ -419,10 +419,10 @@ impl PartitionState {
         asked: Option<LeaderEpoch>,
         follower_ok: bool,
         log: LogView,
-    ) -> Result<Offset, ReadRefused> {
+    ) -> Result<Offset, PartitionReadError> {
         let high_watermark = self.high_watermark;
         let out_of_range = |end| {
-            Err(ReadRefused::OutOfRange {
+            Err(PartitionReadError::OutOfRange {
                 from,
                 log_start: log.start,
                 end,
@@ -445,7 +445,7 @@ impl PartitionState {
                     return out_of_range(high_watermark);
                 }
                 if from > log.end {
-                    return Err(ReadRefused::NotAvailable);
+                    return Err(PartitionReadError::NotAvailable);
                 }
                 Ok(high_watermark)
             }
@@ -456,11 +456,11 @@ impl PartitionState {
 
     /// Returns the high watermark that may be reported as the partition's latest offset. Fails unless this replica
     /// leads in the requested epoch and its high watermark has reached the start of that epoch.
-    pub fn settled_high_watermark(&self, asked: Option<LeaderEpoch>) -> Result<Offset, ReadRefused> {
+    pub fn settled_high_watermark(&self, asked: Option<LeaderEpoch>) -> Result<Offset, PartitionReadError> {
         let leader = self.leader()?;
         leader.check_epoch(asked)?;
         if self.high_watermark < leader.start() {
-            return Err(ReadRefused::NotAvailable);
+            return Err(PartitionReadError::NotAvailable);
         }
         Ok(self.high_watermark)
     }

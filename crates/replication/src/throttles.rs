@@ -14,7 +14,7 @@ pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The kind of throttle that applies to a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CopyRate {
+pub(crate) enum ThrottleKind {
     /// An administrator has listed the replica as throttled (KIP-73).
     Listed,
     /// The replica is being added and is not listed as throttled.
@@ -24,17 +24,17 @@ pub(crate) enum CopyRate {
 /// A broker's replication throttles. Sending and receiving each have their own rate, which all partitions share.
 #[derive(Debug, Default)]
 pub(crate) struct Throttles {
-    listed: Ends,
-    recovery: Ends,
+    listed: ThrottlePair,
+    recovery: ThrottlePair,
 }
 
 #[derive(Debug)]
-struct Ends {
+struct ThrottlePair {
     sent: Throttle,
     received: Throttle,
 }
 
-impl Default for Ends {
+impl Default for ThrottlePair {
     fn default() -> Self {
         Self {
             sent: Throttle::new(f64::INFINITY),
@@ -52,10 +52,10 @@ impl Throttles {
         self.recovery.received.set_rate(bytes_per_second(rates.recovery));
     }
 
-    fn at(&self, end: CopyEnd, rate: CopyRate) -> &Throttle {
+    fn at(&self, end: CopyEnd, rate: ThrottleKind) -> &Throttle {
         let ends = match rate {
-            CopyRate::Listed => &self.listed,
-            CopyRate::Recovery => &self.recovery,
+            ThrottleKind::Listed => &self.listed,
+            ThrottleKind::Recovery => &self.recovery,
         };
         match end {
             CopyEnd::Leader => &ends.sent,
@@ -64,7 +64,7 @@ impl Throttles {
     }
 
     /// Returns how long replication must pause. Zero means that it may continue.
-    pub(crate) fn wait(&self, end: CopyEnd, rate: CopyRate) -> Duration {
+    pub(crate) fn wait(&self, end: CopyEnd, rate: ThrottleKind) -> Duration {
         let owed = self.at(end, rate).owed(Instant::now());
         if owed.is_zero() {
             owed
@@ -74,7 +74,7 @@ impl Throttles {
     }
 
     /// Counts replicated bytes against a throttle.
-    pub(crate) fn copied(&self, end: CopyEnd, rate: CopyRate, bytes: u64) {
+    pub(crate) fn copied(&self, end: CopyEnd, rate: ThrottleKind, bytes: u64) {
         self.at(end, rate).take(bytes, Instant::now());
         let name = match end {
             CopyEnd::Leader => metric_names::THROTTLED_BYTES_OUT,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use protocol::Offset;
 use tokio::sync::oneshot;
 
-use crate::error::AppendRefused;
+use crate::error::PartitionAppendError;
 
 /// The result of a successful append, as it is returned to the producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,17 +20,17 @@ pub struct AppendResult {
 }
 
 /// The sender for an append's outcome. Dropping it tells the receiver that the outcome is unknown.
-pub(crate) type Reply = oneshot::Sender<Result<AppendResult, AppendRefused>>;
+pub(crate) type Reply = oneshot::Sender<Result<AppendResult, PartitionAppendError>>;
 
 /// A response that is ready. It is sent after the partition's lock is released.
 #[derive(Debug)]
-pub(crate) struct Due {
+pub(crate) struct ReadyResponse {
     reply: Reply,
-    answer: Result<AppendResult, AppendRefused>,
+    answer: Result<AppendResult, PartitionAppendError>,
 }
 
-impl Due {
-    pub(crate) fn new(reply: Reply, answer: Result<AppendResult, AppendRefused>) -> Self {
+impl ReadyResponse {
+    pub(crate) fn new(reply: Reply, answer: Result<AppendResult, PartitionAppendError>) -> Self {
         Self { reply, answer }
     }
 
@@ -65,20 +65,20 @@ impl Waiters {
     }
 
     /// Completes every request whose offset is at most `reached`.
-    pub(crate) fn release(&mut self, reached: Offset, due: &mut Vec<Due>) {
+    pub(crate) fn release(&mut self, reached: Offset, due: &mut Vec<ReadyResponse>) {
         while let Some(entry) = self.waiting.first_entry() {
             if entry.key().0 > reached {
                 break;
             }
             let (result, reply) = entry.remove();
-            due.push(Due::new(reply, Ok(result)));
+            due.push(ReadyResponse::new(reply, Ok(result)));
         }
     }
 
     /// Fails every waiting request with `why`.
-    pub(crate) fn refuse_all(&mut self, why: AppendRefused, due: &mut Vec<Due>) {
+    pub(crate) fn fail_all(&mut self, why: PartitionAppendError, due: &mut Vec<ReadyResponse>) {
         for (_, (_, reply)) in std::mem::take(&mut self.waiting) {
-            due.push(Due::new(reply, Err(why)));
+            due.push(ReadyResponse::new(reply, Err(why)));
         }
     }
 }
@@ -107,7 +107,7 @@ mod tests {
         let mut due = Vec::new();
         waiters.release(Offset(2), &mut due);
         assert_eq!(due.len(), 3);
-        due.into_iter().for_each(Due::send);
+        due.into_iter().for_each(ReadyResponse::send);
         for (until, mut answer) in answers {
             let expected = (until <= 2).then(|| Ok(result(until - 1)));
             assert_eq!(answer.try_recv().ok(), expected);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::{Offset, batch::Batches};
-use replication::{Acks, AppendRefused, RoleError};
+use replication::{Acks, PartitionAppendError, RoleError};
 use support::{Broker, Cluster, ONE, append, eventually, read_from};
 
 const PRODUCERS: usize = 8;
@@ -38,7 +38,9 @@ async fn acknowledged_records_keep_their_offsets_through_elections() {
                             break;
                         }
                         // There is briefly no leader. A record with an unknown outcome may appear twice.
-                        Err(AppendRefused::Role(RoleError::NotLeader)) => tokio::task::yield_now().await,
+                        Err(PartitionAppendError::Role(RoleError::NotLeader)) => {
+                            tokio::task::yield_now().await
+                        }
                         Err(other) => panic!("{other}"),
                     }
                 }

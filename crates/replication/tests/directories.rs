@@ -15,8 +15,8 @@ use protocol::{
     ProducerId, TopicName, TopicPartition,
 };
 use replication::{
-    Acks, AppendRefused, AssignError, DirectoryChannel, EndTransaction, Joining, Origin, Partition, Permit,
-    ProduceAppend, RoleError,
+    Acks, AssignError, DirectoryChannel, EndTransaction, Joining, Origin, Partition, PartitionAppendError,
+    Permit, ProduceAppend, RoleError,
 };
 use support::{Broker, Cluster, ONE, TWO, append, eventually, produce, read_from, soon};
 use tokio::time::{Instant, timeout_at};
@@ -25,7 +25,7 @@ use tokio::time::{Instant, timeout_at};
 const QUEUE: usize = 1000;
 
 /// A controller that records every directory assignment, but whose first responses are lost.
-struct Notes {
+struct RecordingController {
     cluster: Cluster,
     broker: BrokerId,
     lost: AtomicUsize,
@@ -33,7 +33,7 @@ struct Notes {
     breaking: Mutex<Option<PathBuf>>,
 }
 
-impl DirectoryChannel for Notes {
+impl DirectoryChannel for RecordingController {
     fn assign(
         &self,
         tp: TopicPartition,
@@ -69,12 +69,14 @@ fn note(broker: &Broker, lost: usize) {
 
 /// Like [`note`], but a disk fails when the first directory is assigned.
 fn note_and_break(broker: &Broker, lost: usize, disk: Option<usize>) {
-    broker.manager.set_directory_channel(Arc::new(Notes {
-        cluster: broker.cluster.clone(),
-        broker: broker.id,
-        lost: AtomicUsize::new(lost),
-        breaking: Mutex::new(disk.map(|disk| broker.disk(disk))),
-    }));
+    broker
+        .manager
+        .set_directory_channel(Arc::new(RecordingController {
+            cluster: broker.cluster.clone(),
+            broker: broker.id,
+            lost: AtomicUsize::new(lost),
+            breaking: Mutex::new(disk.map(|disk| broker.disk(disk))),
+        }));
 }
 
 /// Makes a log directory fail by replacing it with something that is not a directory.
@@ -84,7 +86,7 @@ fn break_disk(path: &Path) {
 }
 
 /// Restores the directory that [`break_disk`] removed.
-fn mend_disk(path: &Path) {
+fn restore_disk(path: &Path) {
     std::fs::remove_file(path).expect("the directory is away");
     std::fs::rename(path.with_extension("away"), path).expect("its place is free");
 }
@@ -241,7 +243,7 @@ async fn the_metadata_goes_on_naming_the_copy_when_the_old_disk_fails_in_the_swa
     // The next run finds both disks, and loses nothing.
     let (_, _, dir) = broker.stop().await;
     assert_eq!(noted(), Some(directories[1]));
-    mend_disk(&first);
+    restore_disk(&first);
     let epoch = BrokerEpoch(101);
     cluster.register(ONE, epoch);
     let broker = Broker::start_on(&cluster, ONE, epoch, dir, 2);
@@ -409,7 +411,10 @@ async fn replicas_go_with_their_directory() {
     assert!(failures.has_changed().unwrap());
     failures.mark_unchanged();
     let refused = append(&broker.partition(goes), &["lost"], Acks::All).await;
-    assert_eq!(refused.unwrap_err(), AppendRefused::Role(RoleError::Failed));
+    assert_eq!(
+        refused.unwrap_err(),
+        PartitionAppendError::Role(RoleError::Failed)
+    );
     append(&broker.partition(stays), &["on"], Acks::All)
         .await
         .unwrap();
@@ -440,7 +445,7 @@ async fn replicas_go_with_their_directory() {
         .unwrap();
 
     // The disk comes back.
-    mend_disk(&path);
+    restore_disk(&path);
     let broker = broker.restart().await;
     note(&broker, 0);
     cluster.elect(stays, ONE, &[ONE]);
@@ -545,7 +550,7 @@ async fn a_batch_that_was_verified_before_its_abort_is_rejected_after_a_move() {
 
 /// A controller that commits the first assignment, loses its response, and rejects the retry.
 struct RejectsRetry {
-    notes: Notes,
+    notes: RecordingController,
     calls: AtomicUsize,
 }
 
@@ -571,7 +576,7 @@ async fn a_future_log_that_the_metadata_may_name_stays_until_the_old_directory_i
     let broker = Broker::with_disks(&cluster, ONE, 2);
     place(&broker, tp, 1);
     let controller = Arc::new(RejectsRetry {
-        notes: Notes {
+        notes: RecordingController {
             cluster: cluster.clone(),
             broker: ONE,
             lost: AtomicUsize::new(1),

@@ -6,7 +6,7 @@ mod support;
 
 use network::{Node, catch_up, stop};
 use protocol::{BrokerId, Offset, TopicPartition};
-use replication::{Acks, NoRoom};
+use replication::{Acks, DiskFullError};
 use support::{Broker, Cluster, ONE, TWO, append, eventually, read_from, soon};
 use tokio::time::Instant;
 
@@ -115,7 +115,7 @@ async fn a_follower_that_is_needed_stays_and_clients_are_refused() {
     fill_up(&nodes[1].broker).await;
     catch_up(&nodes).await;
     eventually("the leader hears of it", || {
-        leader.check_room() == Err(NoRoom::At(TWO))
+        leader.check_room() == Err(DiskFullError::At(TWO))
     })
     .await;
     append(&leader, &["a group's commit"], Acks::All)

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use protocol::{BrokerEpoch, ErrorCode, LeaderEpoch, Offset, TopicPartition, batch::BatchBuilder};
 use replication::{
-    Acks, AppendRefused, Isolation, ProduceAppend, ProgressListener, ReadRefused, ReplicaRole, RoleError,
+    Acks, Isolation, PartitionAppendError, PartitionReadError, ProduceAppend, ProgressListener, ReplicaRole,
+    RoleError,
 };
 use support::{Broker, Cluster, ONE, TWO, append, batch, eventually, produce, read_from, soon};
 use tokio::time::Instant;
@@ -46,7 +47,7 @@ async fn acknowledged_records_are_durable_and_read_back() {
     assert!(partition.read(read_from(5)).await.unwrap().records.is_empty());
     assert!(matches!(
         partition.read(read_from(6)).await,
-        Err(ReadRefused::OutOfRange { .. })
+        Err(PartitionReadError::OutOfRange { .. })
     ));
     broker.stop().await;
 }
@@ -89,7 +90,7 @@ async fn a_duplicate_is_answered_with_its_first_offset() {
     }
     assert_eq!(
         partition.append(request(5)).committed(soon()).await,
-        Err(AppendRefused::OutOfOrderSequence)
+        Err(PartitionAppendError::OutOfOrderSequence)
     );
     broker.stop().await;
 }
@@ -157,7 +158,7 @@ async fn positions_by_time_and_by_name() {
     );
     assert!(matches!(
         partition.latest(Some(LeaderEpoch(1)), Isolation::ReadUncommitted),
-        Err(ReadRefused::Role(RoleError::UnknownEpoch { .. }))
+        Err(PartitionReadError::Role(RoleError::UnknownEpoch { .. }))
     ));
 
     assert_eq!(
@@ -166,11 +167,11 @@ async fn positions_by_time_and_by_name() {
     );
     assert!(matches!(
         partition.delete_records(Some(Offset(9))).await,
-        Err(ReadRefused::OutOfRange { .. })
+        Err(PartitionReadError::OutOfRange { .. })
     ));
     assert!(matches!(
         partition.read(read_from(1)).await,
-        Err(ReadRefused::OutOfRange { .. })
+        Err(PartitionReadError::OutOfRange { .. })
     ));
     assert_eq!(partition.delete_records(None).await.unwrap(), Offset(3));
     broker.stop().await;
@@ -191,7 +192,7 @@ async fn a_topic_created_again_under_its_name_is_another_topic() {
     assert_eq!(broker.partition(again).offsets().log_end, Offset(0));
     assert_eq!(
         append(&held, &["late"], Acks::All).await,
-        Err(AppendRefused::Role(RoleError::NotLeader))
+        Err(PartitionAppendError::Role(RoleError::NotLeader))
     );
     append(&broker.partition(again), &["new"], Acks::All)
         .await
@@ -257,7 +258,7 @@ async fn giving_up_fails_the_waiting_and_coming_back_serves_again() {
     let mut waiting = partition.append(produce(&["a"], Acks::All));
     waiting.appended().await.unwrap();
     broker.manager.resign_all();
-    let refused = Err(AppendRefused::Role(RoleError::NotLeader));
+    let refused = Err(PartitionAppendError::Role(RoleError::NotLeader));
     assert_eq!(waiting.committed(soon()).await, refused);
     assert_eq!(append(&partition, &["b"], Acks::Leader).await, refused);
     assert!(!partition.is_leader());
@@ -312,7 +313,7 @@ async fn acks_all_needs_min_insync_replicas() {
         .append(produce(&["a"], Acks::All))
         .committed(Instant::now() + Duration::from_millis(50))
         .await;
-    assert_eq!(timed_out, Err(AppendRefused::TimedOut));
+    assert_eq!(timed_out, Err(PartitionAppendError::TimedOut));
 
     let mut waiting = partition.append(produce(&["b"], Acks::All));
     waiting.appended().await.unwrap();
@@ -320,18 +321,18 @@ async fn acks_all_needs_min_insync_replicas() {
     broker.catch_up().await;
     assert_eq!(
         waiting.committed(soon()).await,
-        Err(AppendRefused::NotEnoughReplicasAfterAppend)
+        Err(PartitionAppendError::NotEnoughReplicasAfterAppend)
     );
     assert_eq!(
         append(&partition, &["c"], Acks::All).await,
-        Err(AppendRefused::NotEnoughReplicas)
+        Err(PartitionAppendError::NotEnoughReplicas)
     );
     append(&partition, &["d"], Acks::Leader).await.unwrap();
     let status = partition.status();
     // The check that a produce handler makes before it validates records.
     assert_eq!(
         partition.check_produce(Acks::All),
-        Err(AppendRefused::NotEnoughReplicas)
+        Err(PartitionAppendError::NotEnoughReplicas)
     );
     assert_eq!(partition.check_produce(Acks::Leader), Ok(()));
     assert!(status.under_min_isr && status.under_replicated);

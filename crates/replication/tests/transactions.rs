@@ -7,8 +7,8 @@ use protocol::{
     batch::{BatchBuilder, EndMarker, TransactionEnd, TransactionVersion},
 };
 use replication::{
-    AbortedTransaction, Acks, AppendRefused, AppendResult, AppendTicket, EndTransaction, FetchRead,
-    Isolation, Joining, Origin, Partition, Permit, ProduceAppend, RoleError,
+    AbortedTransaction, Acks, AppendResult, AppendTicket, EndTransaction, FetchRead, Isolation, Joining,
+    Origin, Partition, PartitionAppendError, Permit, ProduceAppend, RoleError,
 };
 use support::{Broker, Cluster, ONE, TWO, append, read_from, replicate, soon};
 
@@ -68,7 +68,7 @@ fn end(partition: &Partition, end: TransactionEnd, epoch: i16, coordinator: i32)
     })
 }
 
-async fn done(ticket: AppendTicket) -> Result<AppendResult, AppendRefused> {
+async fn done(ticket: AppendTicket) -> Result<AppendResult, PartitionAppendError> {
     ticket.committed(soon()).await
 }
 
@@ -138,7 +138,7 @@ async fn consumers_of_committed_records_wait_for_the_end_of_a_transaction() {
 async fn refusals_have_kafkas_codes() {
     let (brokers, tp) = brokers(&[ONE]).await;
     let partition = brokers[0].partition(tp);
-    let code = async |ticket| done(ticket).await.map_err(AppendRefused::code);
+    let code = async |ticket| done(ticket).await.map_err(PartitionAppendError::code);
     let unannounced = write_by(&partition, Permit::Inside, 0, 0);
     assert_eq!(code(unannounced).await, Err(ErrorCode::InvalidTxnState));
     done(write(&partition, 4, 0)).await.unwrap();
@@ -150,7 +150,7 @@ async fn refusals_have_kafkas_codes() {
     let older = end(&partition, TransactionEnd::Abort, 4, 3);
     assert_eq!(code(older).await, Err(ErrorCode::InvalidProducerEpoch));
     let joined = partition.join_transaction(PRODUCER, ProducerEpoch(4), TransactionVersion::V2);
-    assert_eq!(joined, Err(AppendRefused::InvalidProducerEpoch));
+    assert_eq!(joined, Err(PartitionAppendError::InvalidProducerEpoch));
     let marker = EndMarker {
         end: TransactionEnd::Commit,
         coordinator_epoch: CoordinatorEpoch(3),

@@ -10,7 +10,7 @@ use std::sync::{
 
 use parking_lot::Mutex;
 use protocol::{LeaderEpoch, Offset, TopicPartition};
-use replication::{Acks, FetchRead, ProgressListener, ReadRefused, ReplicaError, RoleError};
+use replication::{Acks, FetchRead, PartitionReadError, ProgressListener, ReplicationError, RoleError};
 use storage::{FlushFailed, FlushListener, ManagerConfig};
 use support::{
     Broker, Cluster, ONE, TWO, append, eventually, fetch_once, join_isr, produce, read_from, replicate, soon,
@@ -48,7 +48,7 @@ async fn acks_all_waits_for_the_follower() {
     );
     assert_eq!(
         follower.read(read_from(0)).await.unwrap_err(),
-        ReadRefused::Role(RoleError::NotLeader)
+        PartitionReadError::Role(RoleError::NotLeader)
     );
     let beyond = FetchRead {
         from: Offset(4),
@@ -56,19 +56,19 @@ async fn acks_all_waits_for_the_follower() {
     };
     assert_eq!(
         follower.read(beyond).await.unwrap_err(),
-        ReadRefused::NotAvailable
+        PartitionReadError::NotAvailable
     );
     one.stop().await;
     two.stop().await;
 }
 
 /// A listener that blocks every flush thread that calls it, until the channel closes.
-struct Held {
+struct BlockingListener {
     threads: AtomicUsize,
     closed: Mutex<mpsc::Receiver<()>>,
 }
 
-impl FlushListener for Held {
+impl FlushListener for BlockingListener {
     fn flushed(&self, _: Result<Offset, FlushFailed>) {
         self.threads.fetch_add(1, Ordering::Relaxed);
         let _ = self.closed.lock().recv();
@@ -76,9 +76,9 @@ impl FlushListener for Held {
 }
 
 /// A listener that counts its notifications.
-struct Told(AtomicUsize);
+struct CountingListener(AtomicUsize);
 
-impl ProgressListener for Told {
+impl ProgressListener for CountingListener {
     fn progressed(&self, _: TopicPartition) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
@@ -91,7 +91,7 @@ async fn news_from_the_metadata_does_not_swallow_a_flush() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
     let flush_threads = ManagerConfig::new(Vec::new(), TWO).flush_threads;
     let (release, closed) = mpsc::channel();
-    let held = Arc::new(Held {
+    let held = Arc::new(BlockingListener {
         threads: AtomicUsize::new(0),
         closed: Mutex::new(closed),
     });
@@ -110,7 +110,7 @@ async fn news_from_the_metadata_does_not_swallow_a_flush() {
     fetch_once(&one, &two, tp).await;
     let follower = two.partition(tp);
     assert_eq!(follower.offsets().durable, Offset(0));
-    let told = Arc::new(Told(AtomicUsize::new(0)));
+    let told = Arc::new(CountingListener(AtomicUsize::new(0)));
     let _subscription = follower.subscribe_append(told.clone());
     assert_eq!(follower.log().flush().unwrap(), Offset(1));
     one.cluster.change(tp, |_| ());
@@ -275,11 +275,14 @@ async fn data_of_an_older_leader_or_out_of_place_is_refused() {
     assert!(send(LeaderEpoch(0), Offset(0)).await.is_err(), "already here");
     let diverged = (Some(LeaderEpoch(0)), Offset(0));
     let cut = follower.truncate_for(LeaderEpoch(0), before, diverged).await;
-    assert!(matches!(cut, Err(ReplicaError::Outdated { log_end: Offset(1) })));
+    assert!(matches!(
+        cut,
+        Err(ReplicationError::Outdated { log_end: Offset(1) })
+    ));
     let restarted = follower.restart_at(LeaderEpoch(0), Offset(1)).await;
     assert!(matches!(
         restarted,
-        Err(ReplicaError::Outdated { log_end: Offset(1) })
+        Err(ReplicationError::Outdated { log_end: Offset(1) })
     ));
     one.cluster.elect(tp, ONE, &[ONE, TWO]);
     two.catch_up().await;
@@ -292,7 +295,7 @@ async fn data_of_an_older_leader_or_out_of_place_is_refused() {
                 diverged
             )
             .await,
-        Err(ReplicaError::Role(RoleError::Fenced { .. }))
+        Err(ReplicationError::Role(RoleError::Fenced { .. }))
     ));
     assert_eq!(follower.offsets().log_end, Offset(1));
     one.stop().await;
@@ -316,7 +319,7 @@ async fn a_leader_cannot_pass_on_records_of_a_later_epoch() {
         .unwrap();
     let follower = two.partition(tp);
     let appended = follower.append_replicated(LeaderEpoch(0), Offset(0), read.batches, Offset(0), Offset(0));
-    let later = ReplicaError::LaterEpoch {
+    let later = ReplicationError::LaterEpoch {
         found: LeaderEpoch(1),
         leader_epoch: LeaderEpoch(0),
     };
@@ -393,7 +396,7 @@ async fn a_damaged_replica_is_never_served_and_is_built_anew() {
     one.catch_up().await;
     assert_eq!(
         two.partition(tp).read(read_from(0)).await.unwrap_err(),
-        ReadRefused::Corrupt
+        PartitionReadError::Corrupt
     );
     assert_eq!(two.manager.failed_replicas(), [tp]);
     assert!(two.partition(tp).following().is_none());

@@ -16,7 +16,7 @@ use protocol::{
 };
 use replication::streams::stream_state::FollowerStream;
 use replication::{
-    AlterIsr, AlteredPartition, Assignment, Effects, EpochLookup, Facts, IsrError, Now, PartitionState, Role,
+    AlterIsr, AlteredPartition, Assignment, Effects, EpochLookup, EventContext, IsrError, Now, PartitionState, Role,
     Transition,
 };
 
@@ -163,7 +163,7 @@ impl Broker {
         &mut self,
         tp: TopicPartition,
         context: &mut Context,
-        event: impl FnOnce(&mut PartitionState, &dyn EpochLookup, &Facts<'_>) -> Effects,
+        event: impl FnOnce(&mut PartitionState, &dyn EpochLookup, &EventContext<'_>) -> Effects,
     ) {
         let (Some(process), Some(log)) = (&mut self.process, self.disk.logs.get(&tp)) else {
             return;
@@ -171,7 +171,7 @@ impl Broker {
         let Some(replica) = process.replicas.get_mut(&tp) else {
             return;
         };
-        let facts = Facts {
+        let facts = EventContext {
             log: log.view(context.is(Mutation::AcksUnsynced)),
             brokers: &process.image,
             now: Now(context.now),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use metadata::ClusterImage;
 use protocol::batch::{BatchBuilder, BatchHeader, Batches};
 use protocol::{DirectoryId, LeaderEpoch, Offset, TopicPartition};
-use replication::{EpochLookup, LogView, Position};
+use replication::{EpochLookup, LogView, LogPosition};
 use storage::epochs::EpochCache;
 use storage::producers::ProducerState;
 
@@ -141,9 +141,9 @@ impl Log {
         }
     }
 
-    pub(crate) fn position(&self, pretend: bool) -> Position {
+    pub(crate) fn position(&self, pretend: bool) -> LogPosition {
         let view = self.view(pretend);
-        Position {
+        LogPosition {
             last_epoch: self.last_epoch().filter(|_| self.start < self.records.len()),
             log_end: view.end,
             durable: view.durable,

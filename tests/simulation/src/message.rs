@@ -7,8 +7,8 @@ use protocol::grpc::v1::{
     AlterPartitionsRequest, AlteredPartition, AssignDirectoriesRequest, MetadataEntry, Register,
 };
 use protocol::{BrokerEpoch, DirectoryId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
-use replication::streams::stream_state::{ReadOrder, StreamMessage};
-use replication::streams::wire::News;
+use replication::streams::stream_state::{FollowerReadRequest, StreamMessage};
+use replication::streams::wire::PartitionUpdate;
 
 use crate::serving::Judged;
 
@@ -68,7 +68,7 @@ pub(crate) enum Message {
     Hello(BrokerEpoch),
     Follower(StreamMessage),
     /// Leader to follower.
-    Leader(Vec<News>),
+    Leader(Vec<PartitionUpdate>),
     /// Leader to controller, and back; nothing comes where the outcome stays unknown.
     Alter(AlterPartitionsRequest),
     Altered(Result<Vec<AlteredPartition>, ErrorCode>),
@@ -93,7 +93,7 @@ pub(crate) enum Out {
     /// The log's flush ends after this many milliseconds.
     Flush(TopicPartition, u64, usize),
     /// The disk reads for a follower, on behalf of this stream.
-    Read(Conn, ReadOrder, Judged),
+    Read(Conn, FollowerReadRequest, Judged),
     /// The replicas are brought in line with an image.
     Apply,
     /// An unanswered request is given up.

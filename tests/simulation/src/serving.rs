@@ -3,12 +3,12 @@
 
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use replication::streams::stream_state::{
-    AppendWork, FollowerStream, FollowerView, Lane, LeaderStream, LeaderView, Mend, MendWork, Order,
-    ReadOrder, Work,
+    AppendWork, FollowerStream, FollowerView, Lane, LeaderStream, LeaderView, LogRepair, RepairWork, LeaderAction,
+    FollowerReadRequest, LogOperation,
 };
-use replication::streams::{HEARTBEAT, SILENCE};
+use replication::streams::{HEARTBEAT, IDLE_TIMEOUT};
 use replication::{
-    Effects, FetchRefused, FetchVerdict, FollowerCondition, FollowerFetch, Following as Position, Leading,
+    Effects, FollowerFetchError, FetchVerdict, FollowerStatus, FollowerFetch, FollowerSnapshot, LeaderOffsets,
     Now, ReplicaRead, RoleError,
 };
 
@@ -57,23 +57,23 @@ impl LeaderView for Leader<'_> {
                     effects
                 }
                 Err(refused) => {
-                    verdict = Err(FetchRefused::code(refused));
+                    verdict = Err(FollowerFetchError::code(refused));
                     Effects::default()
                 }
             }
         });
-        if verdict == Err(FetchRefused::IncompleteLog.code()) {
+        if verdict == Err(FollowerFetchError::IncompleteLog.code()) {
             // Only retention moves a log start here, so the leader's own retention check finds the records expired.
             broker.advance_log_start(tp, fetch.position.log_start);
-            return Err(FetchRefused::RetentionPending.code());
+            return Err(FollowerFetchError::RetentionPending.code());
         }
         verdict
     }
 
-    fn hear_room(&self, tp: TopicPartition, epoch: LeaderEpoch, lacks_room: bool) {
+    fn on_disk_status(&self, tp: TopicPartition, epoch: LeaderEpoch, lacks_room: bool) {
         let mut both = self.broker.borrow_mut();
         let (broker, context) = &mut *both;
-        let condition = FollowerCondition {
+        let condition = FollowerStatus {
             lacks_room,
             tells_log_start: true,
             can_leave_elr: true,
@@ -83,14 +83,14 @@ impl LeaderView for Leader<'_> {
         });
     }
 
-    fn positions(&self, tp: TopicPartition) -> Result<Leading, ErrorCode> {
+    fn positions(&self, tp: TopicPartition) -> Result<LeaderOffsets, ErrorCode> {
         let both = self.broker.borrow();
         both.0.leading(tp)
     }
 }
 
 impl FollowerView for Broker {
-    fn following(&self, tp: TopicPartition) -> Option<Position> {
+    fn following(&self, tp: TopicPartition) -> Option<FollowerSnapshot> {
         let replica = self.process.as_ref()?.replicas.get(&tp)?;
         let state = &replica.state;
         let (leader, leader_epoch) = state.following()?;
@@ -98,7 +98,7 @@ impl FollowerView for Broker {
         if self.hides_log_start {
             position.log_start = Offset::ZERO;
         }
-        Some(Position {
+        Some(FollowerSnapshot {
             leader,
             leader_epoch,
             in_sync: state.is_in_sync_follower(),
@@ -110,7 +110,7 @@ impl FollowerView for Broker {
 }
 
 impl Broker {
-    fn leading(&self, tp: TopicPartition) -> Result<Leading, ErrorCode> {
+    fn leading(&self, tp: TopicPartition) -> Result<LeaderOffsets, ErrorCode> {
         let replica = self
             .process
             .as_ref()
@@ -118,7 +118,7 @@ impl Broker {
         let (Some(replica), Some(log)) = (replica, self.disk.logs.get(&tp)) else {
             return Err(ErrorCode::UnknownTopicOrPartition);
         };
-        Ok(Leading {
+        Ok(LeaderOffsets {
             leader_epoch: replica.state.check_append(None).map_err(RoleError::code)?,
             log_end: log.end(),
             high_watermark: replica.state.high_watermark(),
@@ -128,7 +128,7 @@ impl Broker {
     }
 
     /// Whether a read for a follower is allowed, and by what. The disk comes later.
-    fn judge(&self, order: &ReadOrder) -> Result<Judged, ErrorCode> {
+    fn judge(&self, order: &FollowerReadRequest) -> Result<Judged, ErrorCode> {
         let leading = self.leading(order.partition)?;
         if leading.leader_epoch != order.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
@@ -146,7 +146,7 @@ impl Broker {
 
     /// The disk has read for a follower: what the log has by now. It counts if the log was not cut since the read
     /// was allowed.
-    pub(crate) fn read_done(&mut self, conn: Conn, order: &ReadOrder, judged: Judged, context: &mut Context) {
+    pub(crate) fn read_done(&mut self, conn: Conn, order: &FollowerReadRequest, judged: Judged, context: &mut Context) {
         let mut read = ReplicaRead {
             batches: bytes::Bytes::new(),
             base: order.from,
@@ -212,9 +212,9 @@ impl Broker {
             }
             Message::Leader(news) => {
                 if let Some(following) = process.following.get_mut(&from).filter(|f| f.conn == Some(conn)) {
-                    following.stream.on_heard(Now(now));
+                    following.stream.on_leader_activity(Now(now));
                     for news in news {
-                        following.stream.on_news(news, Now(now));
+                        following.stream.on_update(news, Now(now));
                     }
                 }
             }
@@ -235,7 +235,7 @@ impl Broker {
         &mut self,
         conn: Conn,
         context: &mut Context,
-        act: impl FnOnce(&mut Serving, &Leader<'_>) -> Vec<replication::streams::wire::News>,
+        act: impl FnOnce(&mut Serving, &Leader<'_>) -> Vec<replication::streams::wire::PartitionUpdate>,
     ) {
         let Some(mut serving) = self
             .process
@@ -256,8 +256,8 @@ impl Broker {
             let mut news = act(&mut serving, &view);
             while let Some(order) = serving.stream.next(&view) {
                 match order {
-                    Order::Say(say) => news.push(say),
-                    Order::Read(order) => {
+                    LeaderAction::SendUpdate(say) => news.push(say),
+                    LeaderAction::Read(order) => {
                         let judged = view.broker.borrow().0.judge(&order);
                         match judged {
                             Ok(judged) => reads.push((me, Out::Read(conn, order, judged))),
@@ -285,7 +285,7 @@ impl Broker {
                 .brokers
                 .get(&BrokerId(serving.follower))
                 .map(|known| known.epoch);
-            let silent = now >= serving.heard + 2 * SILENCE.as_millis() as u64;
+            let silent = now >= serving.heard + 2 * IDLE_TIMEOUT.as_millis() as u64;
             if silent || due && known != Some(serving.epoch) {
                 context.out.push((me, Out::Close(conn)));
             } else {
@@ -370,7 +370,7 @@ impl Broker {
                 worked = true;
                 let now = Now(context.now);
                 match work {
-                    Work::Append(append) => {
+                    LogOperation::Append(append) => {
                         let (tp, generation, bytes) =
                             (append.partition, append.generation, append.batches.len());
                         let appended = self.append(append, context);
@@ -378,10 +378,10 @@ impl Broker {
                             stream.on_appended(tp, generation, bytes, appended, now);
                         }
                     }
-                    Work::Mend(work) => {
+                    LogOperation::Repair(work) => {
                         let mended = self.mend(&work, context);
                         if let Some(stream) = self.stream(leader) {
-                            stream.on_mended(work.partition, mended, now);
+                            stream.on_repaired(work.partition, mended, now);
                         }
                     }
                 }
@@ -455,7 +455,7 @@ impl Broker {
     }
 
     /// The rules of `Partition::truncate_for` and `Partition::restart_at`.
-    fn mend(&mut self, work: &MendWork, context: &mut Context) -> bool {
+    fn mend(&mut self, work: &RepairWork, context: &mut Context) -> bool {
         let tp = work.partition;
         // To cut a log takes a little room.
         let is_full = context.now < self.full_until;
@@ -467,19 +467,19 @@ impl Broker {
         };
         let now = log.position(self.pretends);
         let target = match work.mend {
-            Mend::Truncate { .. }
-                if (now.last_epoch, now.log_end) != (work.judged.last_epoch, work.judged.log_end) =>
+            LogRepair::Truncate { .. }
+                if (now.last_epoch, now.log_end) != (work.validated.last_epoch, work.validated.log_end) =>
             {
                 return false;
             }
-            Mend::Restart { log_start } if log.end() >= log_start => return false,
-            Mend::Truncate { epoch, end_offset } => {
+            LogRepair::Restart { log_start } if log.end() >= log_start => return false,
+            LogRepair::Truncate { epoch, end_offset } => {
                 let own = epoch.and_then(|epoch| log.epochs.end_offset(epoch, log.end()));
                 let own_end = own.map_or(now.log_start, |(_, end)| end);
                 log.end().min(end_offset).min(own_end)
             }
-            Mend::Restart { log_start } => log_start,
-            Mend::LeaveElr => unreachable!("the leader's retention check always succeeds"),
+            LogRepair::Restart { log_start } => log_start,
+            LogRepair::LeaveElr => unreachable!("the leader's retention check always succeeds"),
         };
         context.checker.counts.truncations += u64::from(target < log.end());
         if (now.log_start..=now.log_end).contains(&target) {

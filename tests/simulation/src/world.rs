@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use controller::decisions::{ProbeResult, SessionId};
 use metadata::ClusterImage;
 use protocol::{DirectoryId, LeaderEpoch, TopicPartition};
-use replication::streams::stream_state::ReadOrder;
+use replication::streams::stream_state::FollowerReadRequest;
 
 use crate::broker::Broker;
 use crate::context::Context;
@@ -30,7 +30,7 @@ pub(crate) enum Event {
     Tick(Node, u64),
     Flushed(Node, u64, TopicPartition, u64, usize),
     /// A disk has read for a follower.
-    Read(Node, u64, Conn, ReadOrder, Judged),
+    Read(Node, u64, Conn, FollowerReadRequest, Judged),
     /// An image has arrived at a broker's replicas.
     Applied(Node, u64),
     GiveUp(Node, u64, Conn),

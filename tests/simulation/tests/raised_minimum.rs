@@ -17,8 +17,8 @@ use protocol::{
     TopicId, TopicName, TopicPartition,
 };
 use replication::{
-    AlterIsr, AlteredPartition, Assignment, EpochLookup, Facts, FollowerFetch, LogView, Now, PartitionState,
-    Position,
+    AlterIsr, AlteredPartition, Assignment, EpochLookup, EventContext, FollowerFetch, LogView, Now, PartitionState,
+    LogPosition,
 };
 
 const LEADER: BrokerId = BrokerId(1);
@@ -87,13 +87,13 @@ struct Leader {
 }
 
 impl Leader {
-    fn event<T>(&mut self, event: impl FnOnce(&mut PartitionState, &Facts<'_>) -> T) -> T {
+    fn event<T>(&mut self, event: impl FnOnce(&mut PartitionState, &EventContext<'_>) -> T) -> T {
         let log = LogView {
             start: Offset(0),
             end: Offset(self.end),
             durable: Offset(self.end),
         };
-        let facts = Facts {
+        let facts = EventContext {
             log,
             brokers: &self.known,
             now: self.now,
@@ -176,7 +176,7 @@ fn what_an_eligible_replica_lacks_is_not_acknowledged_by_the_old_minimum() {
     };
     leader.learn(tp, &before);
     leader.end = 7;
-    let position = Position {
+    let position = LogPosition {
         last_epoch: Some(LeaderEpoch(3)),
         log_end: Offset(7),
         durable: Offset(7),

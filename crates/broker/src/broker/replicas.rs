@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use replication::streams::{FetcherManager, LeaderService, LocalBroker};
-use replication::{Followers, ReplicaManager, ReplicaManagerConfig};
+use replication::{ReplicaFetcher, ReplicaManager, ReplicaManagerConfig};
 use storage::LogManager;
 use storage::hints::HintStore;
 use tracing::warn;
@@ -38,8 +38,8 @@ impl Replicas {
             broker_epoch: base.broker_epoch.clone(),
         });
         let fetchers = Arc::new(FetcherManager::new(Arc::clone(&local), manager.clone()));
-        let followers: Arc<dyn Followers> = fetchers.clone();
-        manager.set_followers(&followers);
+        let followers: Arc<dyn ReplicaFetcher> = fetchers.clone();
+        manager.set_fetcher(&followers);
         let leaders = LeaderService::new(local, manager.clone(), base.stop.child_token());
         Ok(Self {
             manager,

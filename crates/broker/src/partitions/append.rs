@@ -8,7 +8,7 @@ use protocol::{
     ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition,
     batch::{BatchHeader, TimestampType},
 };
-use replication::{Acks, AppendRefused, AppendTicket, NoRoom, Origin, Partition, Permit, ProduceAppend};
+use replication::{Acks, PartitionAppendError, AppendTicket, DiskFullError, Origin, Partition, Permit, ProduceAppend};
 
 use crate::{
     context::BrokerContext,
@@ -47,14 +47,14 @@ impl Refusal {
     }
 }
 
-impl From<AppendRefused> for Refusal {
-    fn from(refused: AppendRefused) -> Self {
+impl From<PartitionAppendError> for Refusal {
+    fn from(refused: PartitionAppendError) -> Self {
         Self::new(refused.code(), refused.to_string())
     }
 }
 
-impl From<NoRoom> for Refusal {
-    fn from(full: NoRoom) -> Self {
+impl From<DiskFullError> for Refusal {
+    fn from(full: DiskFullError) -> Self {
         // Clients ask for the leader anew and try again: it may be another one soon.
         Self::new(ErrorCode::KafkaStorageError, full.to_string())
     }

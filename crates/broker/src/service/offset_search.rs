@@ -1,7 +1,7 @@
 //! Looking for offsets of partitions that this broker leads: the first, the last, by time.
 
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
-use replication::{Isolation, ReadRefused, TimestampedOffset};
+use replication::{Isolation, PartitionReadError, TimestampedOffset};
 use security::acl::Operation;
 
 use super::{Service, TopicRef};
@@ -73,6 +73,6 @@ impl Service {
                 .await
                 .map(|found| found.map(Into::into)),
         };
-        found.map_err(ReadRefused::code)
+        found.map_err(PartitionReadError::code)
     }
 }

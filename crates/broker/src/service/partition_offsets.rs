@@ -7,7 +7,7 @@ use metadata::ClusterImage;
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{AdminListOffsetsRequest, OffsetAnswer, OffsetQuery};
 use protocol::{BrokerId, ErrorCode, Offset, PartitionIndex, TopicPartition};
-use replication::{Isolation, ReadRefused};
+use replication::{Isolation, PartitionReadError};
 use security::acl::Operation;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
@@ -174,7 +174,7 @@ impl Leaders<'_> {
                 .await
                 .map(|found| found.map(|found| found.offset)),
         };
-        Ok(offset.map_err(ReadRefused::code)?.map(Offset::get))
+        Ok(offset.map_err(PartitionReadError::code)?.map(Offset::get))
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use metadata::configs::TopicSettings;
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
-use replication::{EpochEnd, Partition, ReadRefused, RoleError};
+use replication::{EpochEnd, Partition, PartitionReadError, RoleError};
 use security::acl::Operation;
 use tokio::time::{Instant, timeout_at};
 
@@ -28,10 +28,10 @@ impl Service {
         let deleting = async {
             let low_watermark = replica.delete_records(up_to).await?;
             replica.deleted_by_all(low_watermark).await?;
-            Ok::<_, ReadRefused>(low_watermark)
+            Ok::<_, PartitionReadError>(low_watermark)
         };
         match timeout_at(deadline, deleting).await {
-            Ok(deleted) => deleted.map_err(ReadRefused::code),
+            Ok(deleted) => deleted.map_err(PartitionReadError::code),
             Err(_) => Err(ErrorCode::RequestTimedOut),
         }
     }

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use metadata::configs::verifies_partitions;
 use protocol::batch::TransactionVersion;
 use protocol::{CONSUMER_OFFSETS, ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
-use replication::{AppendRefused, Joining, Permit};
+use replication::{PartitionAppendError, Joining, Permit};
 use security::acl::Operation;
 
 use super::access::Grant;
@@ -134,9 +134,9 @@ impl Service {
 }
 
 /// The code of a partition, for who takes this broker for a group's coordinator.
-fn code_for_group(refused: AppendRefused) -> ErrorCode {
+fn code_for_group(refused: PartitionAppendError) -> ErrorCode {
     match refused {
-        AppendRefused::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch,
+        PartitionAppendError::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch,
         _ => ErrorCode::NotCoordinator,
     }
 }

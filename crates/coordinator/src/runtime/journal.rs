@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use protocol::batch::{BatchBuilder, KeyValue};
 use protocol::{ErrorCode, LeaderEpoch, Offset};
-use replication::{Acks, AppendRefused, AppendTicket, EndTransaction, Origin, Partition, ProduceAppend};
+use replication::{Acks, PartitionAppendError, AppendTicket, EndTransaction, Origin, Partition, ProduceAppend};
 
 use super::{CoordinatorRecord, Outcome, TransactionWriter};
 
@@ -24,7 +24,7 @@ pub(super) async fn append<R, O>(
     epoch: LeaderEpoch,
     timestamp_ms: i64,
     outcome: &Outcome<R, O>,
-) -> Result<Offset, AppendRefused> {
+) -> Result<Offset, PartitionAppendError> {
     let (before, last) = batches(outcome);
     for batch in before {
         append_batch(partition, epoch, timestamp_ms, &outcome.records[batch]).await?;
@@ -65,7 +65,7 @@ async fn append_batch(
     epoch: LeaderEpoch,
     timestamp_ms: i64,
     records: &[CoordinatorRecord],
-) -> Result<Offset, AppendRefused> {
+) -> Result<Offset, PartitionAppendError> {
     let builder = BatchBuilder {
         base_timestamp: timestamp_ms,
         max_timestamp: timestamp_ms,
@@ -125,7 +125,7 @@ fn batch(builder: BatchBuilder, records: &[CoordinatorRecord]) -> Bytes {
 }
 
 /// Maps an append error to the error code for the client, as Kafka does.
-pub(super) fn code_of(refused: AppendRefused) -> ErrorCode {
+pub(super) fn code_of(refused: PartitionAppendError) -> ErrorCode {
     match refused.code() {
         // The transaction ended while it was being verified, for example by timing out. Clients treat INVALID_TXN_STATE
         // as fatal, but abort and continue after TRANSACTION_ABORTABLE.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::batch::{BatchError, BatchHeader, Batches, EndMarker, HEADER_LEN};
 use protocol::records::{Deltas, OpenBounds, RecordWalk, WalkError, open};
 use protocol::{LeaderEpoch, Offset};
-use replication::{FetchRead, Isolation, Partition, ReadRefused};
+use replication::{FetchRead, Isolation, Partition, PartitionReadError};
 use tokio::sync::Notify;
 
 use super::clock::Clock;
@@ -30,7 +30,7 @@ pub(super) enum LoadError {
     Lost,
     /// The log cannot be read now.
     #[error("the log cannot be read: {0}")]
-    Read(#[from] ReadRefused),
+    Read(#[from] PartitionReadError),
     /// Records from earlier leaders were not committed in time.
     #[error(
         "timed out waiting for the high watermark ({high_watermark}) to reach the log end offset ({end})"
@@ -103,7 +103,7 @@ pub(super) async fn load<S: Shard>(
         let batches = match partition.read(read).await {
             Ok(read) if !read.records.is_empty() => read.records,
             // The data is corrupt, or the read returned nothing although batches exist before the end.
-            Ok(_) | Err(ReadRefused::Corrupt) => {
+            Ok(_) | Err(PartitionReadError::Corrupt) => {
                 let next = behind_damage(partition, tries.asked(from)).await?;
                 tries.found(from, next);
                 if next > from {
@@ -119,9 +119,9 @@ pub(super) async fn load<S: Shard>(
                 }
                 continue;
             }
-            Err(ReadRefused::Role(_)) => return Err(LoadError::Lost),
+            Err(PartitionReadError::Role(_)) => return Err(LoadError::Lost),
             // DeleteRecords or the log cleaner has advanced the log start offset.
-            Err(ReadRefused::OutOfRange { log_start, .. }) if log_start > from => {
+            Err(PartitionReadError::OutOfRange { log_start, .. }) if log_start > from => {
                 from = log_start;
                 tokio::task::yield_now().await;
                 continue;
@@ -174,7 +174,7 @@ impl ReadAttempts {
 async fn behind_damage(partition: &Partition, from: Offset) -> Result<Offset, LoadError> {
     match partition.behind_damage(from).await {
         Ok(next) => Ok(next),
-        Err(ReadRefused::Role(_)) => Err(LoadError::Lost),
+        Err(PartitionReadError::Role(_)) => Err(LoadError::Lost),
         Err(refused) => Err(refused.into()),
     }
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use replication::AppendRefused;
+use replication::PartitionAppendError;
 use tokio::time::Instant;
 
 /// The initial and minimum backoff.
@@ -46,14 +46,14 @@ pub(super) struct WritePause {
 
 #[derive(Clone, Copy, Debug)]
 struct ActivePause {
-    why: AppendRefused,
+    why: PartitionAppendError,
     length: Duration,
     until: Instant,
 }
 
 impl WritePause {
     /// Starts a pause after an append failed at `now`. Returns its length, which counts from the end of the reload.
-    pub(super) fn begin(&mut self, why: AppendRefused, now: Instant) -> Duration {
+    pub(super) fn begin(&mut self, why: PartitionAppendError, now: Instant) -> Duration {
         let length = self.backoff.wait();
         let until = now + length;
         self.active_pause = Some(ActivePause { why, length, until });
@@ -73,7 +73,7 @@ impl WritePause {
     }
 
     /// Returns the last append's error while writes are paused.
-    pub(super) fn check(&self, now: Instant) -> Result<(), AppendRefused> {
+    pub(super) fn check(&self, now: Instant) -> Result<(), PartitionAppendError> {
         match self.active_pause {
             Some(active_pause) if now < active_pause.until => Err(active_pause.why),
             _ => Ok(()),
@@ -104,11 +104,11 @@ mod tests {
         while now < start + Duration::from_secs(3600) {
             now += Duration::from_millis(10);
             if pause.check(now).is_ok() {
-                pause.begin(AppendRefused::Storage, now);
+                pause.begin(PartitionAppendError::Storage, now);
                 now += Duration::from_secs(2);
                 pause.loaded(now);
                 loads += 1;
-                assert_eq!(pause.check(now), Err(AppendRefused::Storage));
+                assert_eq!(pause.check(now), Err(PartitionAppendError::Storage));
             }
         }
         assert!(loads < 320, "{loads}");
@@ -116,7 +116,7 @@ mod tests {
         now += MAX_BACKOFF;
         assert_eq!(pause.check(now), Ok(()));
         pause.end();
-        pause.begin(AppendRefused::Busy, now);
+        pause.begin(PartitionAppendError::Busy, now);
         assert_eq!(pause.check(now + MIN_BACKOFF), Ok(()));
     }
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use metadata::ClusterImage;
 use parking_lot::RwLock;
 use protocol::{BrokerId, ErrorCode, Offset, PartitionIndex};
-use replication::{AppendRefused, EndTransaction};
+use replication::{PartitionAppendError, EndTransaction};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -97,11 +97,11 @@ impl<S: Shard> Shards<S> {
         submit(&shard, Job::EndTransaction { end, marked }).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
         let told = timeout_at(deadline, told).await;
         let ticket = match told {
-            Ok(Ok(marked)) => marked.map_err(AppendRefused::code)?,
+            Ok(Ok(marked)) => marked.map_err(PartitionAppendError::code)?,
             Ok(Err(_)) => return Err(ErrorCode::NotLeaderOrFollower),
             Err(_) => return Err(ErrorCode::RequestTimedOut),
         };
-        ticket.committed(deadline).await.map_err(AppendRefused::code)?;
+        ticket.committed(deadline).await.map_err(PartitionAppendError::code)?;
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
-use replication::{Acks, AppendRefused, AppendTicket, EndTransaction, Partition, ProgressListener};
+use replication::{Acks, PartitionAppendError, AppendTicket, EndTransaction, Partition, ProgressListener};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
@@ -62,7 +62,7 @@ pub(super) enum Job<S: Shard> {
         end: EndTransaction,
         /// Receives the result once the marker is in the log and the shard has applied it. It is dropped if the append
         /// was not attempted.
-        marked: oneshot::Sender<Result<AppendTicket, AppendRefused>>,
+        marked: oneshot::Sender<Result<AppendTicket, PartitionAppendError>>,
     },
     /// Topics were deleted, and their state must be deleted too.
     TopicsDeleted(Vec<String>),
@@ -101,7 +101,7 @@ enum StopReason {
     /// Leadership moved to another broker or another epoch.
     Lost,
     /// An append failed.
-    Failed(AppendRefused),
+    Failed(PartitionAppendError),
 }
 
 /// Wakes the task when its partition's high watermark advances.
@@ -352,12 +352,12 @@ impl<'a, S: Shard> ServingShard<'a, S> {
     }
 
     /// Checks whether an append may be attempted now.
-    fn writable(&self) -> Result<(), AppendRefused> {
+    fn writable(&self) -> Result<(), PartitionAppendError> {
         self.task.writes.check(Instant::now())?;
         self.task.partition.check_produce(Acks::All)
     }
 
-    async fn write(&mut self, outcome: &Outcome<S::Reply, S::Command>) -> Result<(), AppendRefused> {
+    async fn write(&mut self, outcome: &Outcome<S::Reply, S::Command>) -> Result<(), PartitionAppendError> {
         if !outcome.records.is_empty() {
             let (task, now) = (&*self.task, self.clock.now());
             self.end = journal::append(&task.partition, task.epoch, now.wall_ms, outcome).await?;
@@ -453,7 +453,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             .map_or(far, |due| due.min(far))
     }
 
-    fn failed(mut self, refused: AppendRefused) -> StopReason {
+    fn failed(mut self, refused: PartitionAppendError) -> StopReason {
         let why = journal::code_of(refused);
         for (_, asker) in self.asked.drain() {
             reject::<S>(asker, why);

@@ -9,11 +9,11 @@ use protocol::{DirectoryId, ErrorCode, LeaderEpoch, Offset, TopicName, TopicPart
 use storage::{DirectorySpace, DirectoryStatus, FullDisk, ReplicaSize};
 use tokio::sync::watch;
 
-use super::{Hosted, ReplicaManager};
-use crate::{AssignError, DirectoryChannel, ReadRefused};
+use super::{HostedReplica, ReplicaManager};
+use crate::{AssignError, DirectoryChannel, PartitionReadError};
 
 /// The delay between attempts to report a replica's log directory to the controller.
-const TELL_AGAIN: Duration = Duration::from_millis(500);
+const REPORT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// A configured log directory and its logs.
 #[derive(Debug)]
@@ -81,7 +81,7 @@ impl ReplicaManager {
             let found = manager.shared.logs.describe_directories();
             found.into_iter().map(|found| manager.with_lags(found)).collect()
         });
-        described.await.map_err(|_| ReadRefused::Busy.code())
+        described.await.map_err(|_| PartitionReadError::Busy.code())
     }
 
     fn with_lags(&self, found: DirectoryStatus) -> LogDirectory {
@@ -105,9 +105,9 @@ impl ReplicaManager {
 
     fn lag_of(&self, log: &ReplicaSize) -> i64 {
         let goal = match self.partitions.read().get(&log.partition) {
-            Some(Hosted::Online(partition)) if log.is_future => partition.offsets().log_end,
-            Some(Hosted::Online(partition)) => partition.offsets().high_watermark,
-            Some(Hosted::Offline) | None => Offset::ZERO,
+            Some(HostedReplica::Online(partition)) if log.is_future => partition.offsets().log_end,
+            Some(HostedReplica::Online(partition)) => partition.offsets().high_watermark,
+            Some(HostedReplica::Offline) | None => Offset::ZERO,
         };
         (goal.get() - log.log_end_offset.get()).max(0)
     }
@@ -120,7 +120,7 @@ impl ReplicaManager {
 
     /// Takes the replicas in offline log directories offline. The other followers report to their leaders whether they
     /// have disk space.
-    pub(super) fn hear_of_directories(&self) {
+    pub(super) fn on_directory_change(&self) {
         for partition in self.partitions() {
             if partition.log().has_failed() {
                 partition.storage_failed();
@@ -141,11 +141,11 @@ impl ReplicaManager {
 
     /// Reports to the controller that the replica is in a different log directory than the metadata says. Retries until
     /// the controller responds.
-    pub(super) fn tell_directory(&self, tp: TopicPartition) {
+    pub(super) fn report_directory(&self, tp: TopicPartition) {
         let Some(channel) = self.shared.directory_channel() else {
             return;
         };
-        if !self.telling.lock().insert(tp) {
+        if !self.reporting_directory.lock().insert(tp) {
             return;
         }
         tracing::info!(%tp, "the replica does not lie where the metadata has it: telling the controller");
@@ -159,11 +159,11 @@ impl ReplicaManager {
             {
                 tokio::select! {
                     () = stop.cancelled() => break,
-                    () = tokio::time::sleep(TELL_AGAIN) => {}
+                    () = tokio::time::sleep(REPORT_RETRY_DELAY) => {}
                 }
             }
             if let Some(manager) = manager.upgrade() {
-                manager.telling.lock().remove(&tp);
+                manager.reporting_directory.lock().remove(&tp);
             }
         });
     }

@@ -18,9 +18,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::{Hosted, ReplicaManager};
+use super::{HostedReplica, ReplicaManager};
 use crate::{Partition, throttles::bytes_per_second};
-use task::Move;
+use task::MoveTask;
 
 /// How long reconciliation waits for a replica that a move has paused.
 const HELD_MAX: Duration = Duration::from_millis(500);
@@ -30,7 +30,7 @@ const HELD_MAX: Duration = Duration::from_millis(500);
 pub(super) struct Moves {
     /// Serializes AlterReplicaLogDirs requests.
     altering: tokio::sync::Mutex<()>,
-    running: Mutex<HashMap<TopicPartition, Running>>,
+    running: Mutex<HashMap<TopicPartition, RunningMove>>,
     /// Limits the concurrent moves to the number of log directories, which is Kafka's default.
     turns: Arc<Semaphore>,
     /// The rate limit that all moves share.
@@ -38,14 +38,14 @@ pub(super) struct Moves {
 }
 
 #[derive(Debug)]
-struct Running {
-    signals: Signals,
+struct RunningMove {
+    signals: MoveSignals,
     task: JoinHandle<()>,
 }
 
 /// The signals between a move's task and the code that stops it.
 #[derive(Clone, Debug, Default)]
-struct Signals {
+struct MoveSignals {
     /// Cancels the move. The task stops at the next point at which one directory has all records and the metadata names
     /// that directory.
     cancel: CancellationToken,
@@ -124,8 +124,10 @@ impl ReplicaManager {
             .map(|topic| TopicPartition::new(topic.id, partition));
         let hosted = known.and_then(|tp| self.partitions.read().get(&tp).cloned());
         let replica = match (known, hosted) {
-            (_, Some(Hosted::Online(replica))) if !replica.is_failed() => replica,
-            (_, Some(Hosted::Online(_) | Hosted::Offline)) => return Err(ErrorCode::KafkaStorageError),
+            (_, Some(HostedReplica::Online(replica))) if !replica.is_failed() => replica,
+            (_, Some(HostedReplica::Online(_) | HostedReplica::Offline)) => {
+                return Err(ErrorCode::KafkaStorageError);
+            }
             (known, None) => {
                 logs.wish(topic, partition, to);
                 return Err(match known {
@@ -195,11 +197,11 @@ impl ReplicaManager {
         let (Some((future, to)), Some(manager)) = (self.shared.logs.future(tp), self.me.upgrade()) else {
             return;
         };
-        let signals = Signals {
+        let signals = MoveSignals {
             cancel: self.stop.child_token(),
-            ..Signals::default()
+            ..MoveSignals::default()
         };
-        let task = Move {
+        let task = MoveTask {
             manager,
             replica: Arc::clone(replica),
             future,
@@ -211,7 +213,7 @@ impl ReplicaManager {
             let _ended = ended;
             task.run().await;
         });
-        running.insert(tp, Running { signals, task });
+        running.insert(tp, RunningMove { signals, task });
     }
 
     /// Cancels a move's task, if it is still running, and waits for it to end. If this future is dropped early, the
@@ -228,14 +230,14 @@ impl ReplicaManager {
         signals.ended.cancelled().await;
         let over = {
             let mut running = self.moves.running.lock();
-            let is_over = |running: &Running| running.signals.ended.is_cancelled();
+            let is_over = |running: &RunningMove| running.signals.ended.is_cancelled();
             if running.get(&tp).is_some_and(is_over) {
                 running.remove(&tp)
             } else {
                 None
             }
         };
-        if let Some(Running { task, .. }) = over
+        if let Some(RunningMove { task, .. }) = over
             && task.await.is_err()
         {
             tracing::error!(%tp, "a replica's move had panicked");

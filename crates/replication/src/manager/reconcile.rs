@@ -4,7 +4,7 @@
 //! of an epoch that another process started, and may lack topics whose logs are on disk. Replicas that an image does
 //! not assign to this broker are handled in `unassigned`.
 
-mod ahead;
+mod batch_create;
 mod recovered;
 
 use std::collections::{BTreeSet, HashMap};
@@ -23,10 +23,10 @@ use metadata::{
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
 use storage::{CleanerConfig, Log, LogConfig, StorageError};
 
-use super::{Hosted, ReplicaManager};
+use super::{HostedReplica, ReplicaManager};
 use crate::{
-    Lease, Partition,
-    partition::{Copying, Standing},
+    LeadershipLease, Partition,
+    partition::{RoleAssignment, ThrottleConfig},
 };
 
 /// The number of partitions that are reconciled concurrently.
@@ -34,12 +34,12 @@ const CONCURRENCY: usize = 64;
 
 /// The broker epoch and lease under which the last image was applied.
 #[derive(Debug, Default)]
-pub(super) struct Applied {
+pub(super) struct LastApplied {
     /// The broker epoch under which the last image was applied.
     epoch: Option<BrokerEpoch>,
     /// The lease under which it was applied. If that lease ended midway, some replicas did not take their assigned
     /// role.
-    lease: Option<Lease>,
+    lease: Option<LeadershipLease>,
 }
 
 impl ReplicaManager {
@@ -56,7 +56,7 @@ impl ReplicaManager {
     /// Like [`ReplicaManager::apply_image`], for an image that was received earlier, under `lease`.
     pub async fn apply_image_under(
         &self,
-        lease: Lease,
+        lease: LeadershipLease,
         older: &ClusterImage,
         newer: Arc<ClusterImage>,
         my_epoch: BrokerEpoch,
@@ -110,16 +110,16 @@ impl ReplicaManager {
             self.release_unassigned_logs(&newer).await;
         }
         self.remove_obsolete_strays(&newer).await;
-        self.bring_all_in_line(&wanted, &newer, my_epoch, lease).await;
+        self.reconcile_replicas(&wanted, &newer, my_epoch, lease).await;
     }
 
-    /// Calls [`ReplicaManager::bring_in_line`] for each partition, and resolves each topic's configuration only once.
-    async fn bring_all_in_line(
+    /// Calls [`ReplicaManager::reconcile_replica`] for each partition, and resolves each topic's configuration only once.
+    async fn reconcile_replicas(
         &self,
         partitions: &[TopicPartition],
         image: &ClusterImage,
         my_epoch: BrokerEpoch,
-        lease: Lease,
+        lease: LeadershipLease,
     ) {
         let mut configs = HashMap::new();
         let mut wanted = Vec::with_capacity(partitions.len());
@@ -130,17 +130,17 @@ impl ReplicaManager {
                 wanted.push(tp);
             }
         }
-        let bring_in_line =
-            |tp: TopicPartition| self.bring_in_line(tp, image, &configs[&tp.topic_id], my_epoch, lease);
+        let reconcile_replica =
+            |tp: TopicPartition| self.reconcile_replica(tp, image, &configs[&tp.topic_id], my_epoch, lease);
         let (new, known): (Vec<_>, Vec<_>) = wanted.into_iter().partition(|&tp| self.is_new(tp));
         let create = async {
-            for batch in new.chunks(ahead::BATCH) {
+            for batch in new.chunks(batch_create::BATCH) {
                 self.create_ahead(batch, image, &configs).await;
-                self.for_each(batch.to_vec(), bring_in_line).await;
+                self.for_each(batch.to_vec(), reconcile_replica).await;
             }
         };
         // Existing replicas do not wait for this image's new directories, but the next image does.
-        tokio::join!(self.for_each(known, bring_in_line), create);
+        tokio::join!(self.for_each(known, reconcile_replica), create);
     }
 
     pub(super) async fn for_each<F: Future<Output = ()>>(
@@ -187,7 +187,7 @@ impl ReplicaManager {
                         let settings = ConfigResource::Topic(topic.name.clone());
                         delta.changed_configs.contains(&settings)
                     })
-                    || matches!(hosted, Hosted::Online(partition) if partition.has_resigned())
+                    || matches!(hosted, HostedReplica::Online(partition) if partition.has_resigned())
             })
             .map(|(&tp, _)| tp)
             .collect();
@@ -201,13 +201,13 @@ impl ReplicaManager {
     }
 
     /// Opens a replica's log if needed, and applies its configuration and role.
-    async fn bring_in_line(
+    async fn reconcile_replica(
         &self,
         tp: TopicPartition,
         image: &ClusterImage,
         log_config: &LogConfig,
         my_epoch: BrokerEpoch,
-        lease: Lease,
+        lease: LeadershipLease,
     ) {
         let Some((topic, record)) = self.wanted(image, tp) else {
             return;
@@ -218,25 +218,25 @@ impl ReplicaManager {
         let hosted = self.partitions.read().get(&tp).cloned();
         let partition = match hosted {
             // Do not rebuild the replica while it is still needed, or while its directory may come back with its data.
-            Some(Hosted::Online(partition))
+            Some(HostedReplica::Online(partition))
                 if partition.is_failed()
                     && !(is_expendable(record, self.shared.broker) && self.is_directory_online(tp)) =>
             {
                 return;
             }
-            Some(Hosted::Online(partition)) if !partition.is_failed() => partition,
+            Some(HostedReplica::Online(partition)) if !partition.is_failed() => partition,
             failed_or_new => match self
                 .open(tp, topic, record, failed_or_new, log_config.clone())
                 .await
             {
                 Ok(partition) => {
-                    let online = Hosted::Online(Arc::clone(&partition));
+                    let online = HostedReplica::Online(Arc::clone(&partition));
                     self.partitions.write().insert(tp, online);
                     partition
                 }
                 Err(error) => {
                     tracing::error!(topic = %topic.name, partition = %tp.partition, %error, "replica is offline");
-                    self.partitions.write().insert(tp, Hosted::Offline);
+                    self.partitions.write().insert(tp, HostedReplica::Offline);
                     self.shared.failed.lock().insert(tp);
                     return;
                 }
@@ -245,7 +245,7 @@ impl ReplicaManager {
         if let Some(here) = self.shared.logs.directory_of(tp)
             && here != assigned
         {
-            self.tell_directory(tp);
+            self.report_directory(tp);
             if !assigned.is_zero() && partition.is_unassigned() {
                 // Take no role until the controller knows the replica's directory. If that directory were lost, the
                 // controller would rely on a replica that no longer exists.
@@ -253,8 +253,8 @@ impl ReplicaManager {
             }
         }
         let is_listed = |end| is_throttled(image, (&topic.name, tp.partition), self.shared.broker, end);
-        let standing = Standing {
-            copying: Copying {
+        let role_assignment = RoleAssignment {
+            copying: ThrottleConfig {
                 adding: record.adding.clone(),
                 sending_is_listed: is_listed(CopyEnd::Leader),
                 receiving_is_listed: is_listed(CopyEnd::Follower),
@@ -269,7 +269,7 @@ impl ReplicaManager {
         tokio::select! {
             // Poll `apply` first, so that it is queued on the strand. It stays queued if the other branch wins.
             biased;
-            taken = partition.apply(standing) => if let Err(busy) = taken {
+            taken = partition.apply(role_assignment) => if let Err(busy) = taken {
                 tracing::error!(topic = %topic.name, partition = %tp.partition, %busy, "role not taken");
             },
             () = self.is_held_for_long(tp) => {
@@ -285,7 +285,7 @@ impl ReplicaManager {
         tp: TopicPartition,
         topic: &Arc<Topic>,
         record: &PartitionRegistration,
-        before: Option<Hosted>,
+        before: Option<HostedReplica>,
         config: LogConfig,
     ) -> Result<Arc<Partition>, StorageError> {
         let logs = Arc::clone(&self.shared.logs);
@@ -297,12 +297,12 @@ impl ReplicaManager {
             path: self.shared.logs.first_dir().to_owned(),
         };
         let failed = match before {
-            Some(Hosted::Online(failed)) => {
+            Some(HostedReplica::Online(failed)) => {
                 self.abandon_move(tp).await;
                 failed.retire().await.map_err(gone)?;
                 true
             }
-            Some(Hosted::Offline) | None => false,
+            Some(HostedReplica::Offline) | None => false,
         };
         let opened = self.shared.run_for_metadata(move || {
             if failed {

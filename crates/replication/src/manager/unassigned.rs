@@ -7,7 +7,7 @@ use metadata::ClusterImage;
 use protocol::{DirectoryId, TopicId, TopicPartition};
 use storage::AsideReason;
 
-use super::{Hosted, ReplicaManager};
+use super::{HostedReplica, ReplicaManager};
 use crate::replica_removal::{CopyDecision, LocalCopy, decide_copy};
 
 impl ReplicaManager {
@@ -23,7 +23,7 @@ impl ReplicaManager {
         let Some(hosted) = self.partitions.write().remove(&tp) else {
             return;
         };
-        if let Hosted::Online(partition) = &hosted {
+        if let HostedReplica::Online(partition) = &hosted {
             // Retired first, so that a move which ends meanwhile has no effect.
             let (retired, ()) = tokio::join!(biased; partition.retire(), self.abandon_move(tp));
             if retired.is_err() {

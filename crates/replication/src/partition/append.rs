@@ -9,13 +9,13 @@ use storage::{AppendError, AppendOutcome, LeaderAppend, Origin, Permit, Transact
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{After, Partition, tail::Piece};
+use super::{DeferredActions, Partition, tail::TailEntry};
 use crate::{
-    AppendRefused, PartitionState, RoleError,
+    PartitionAppendError, PartitionState, RoleError,
     disk::Epilogue,
     metric_names,
     shared::Shared,
-    waiters::{AppendResult, Due, Reply},
+    waiters::{AppendResult, ReadyResponse, Reply},
 };
 
 /// The acknowledgement level of a produce request.
@@ -45,43 +45,45 @@ pub struct ProduceAppend {
 /// A handle for waiting on a queued append.
 #[derive(Debug)]
 pub struct AppendTicket {
-    appended: oneshot::Receiver<Result<AppendResult, AppendRefused>>,
-    done: oneshot::Receiver<Result<AppendResult, AppendRefused>>,
-    not_queued: Option<AppendRefused>,
+    appended: oneshot::Receiver<Result<AppendResult, PartitionAppendError>>,
+    done: oneshot::Receiver<Result<AppendResult, PartitionAppendError>>,
+    not_queued: Option<PartitionAppendError>,
 }
 
 impl AppendTicket {
     /// Returns the error if the append was rejected before it was queued. The waiting methods return the same error.
-    pub fn not_queued(&self) -> Option<AppendRefused> {
+    pub fn not_queued(&self) -> Option<PartitionAppendError> {
         self.not_queued
     }
 
     /// Waits until the records are in the leader's log, where they may not be durable yet. It may be awaited only once.
     /// It is for `acks=0` and for callers that need the offsets early.
-    pub async fn appended(&mut self) -> Result<AppendResult, AppendRefused> {
+    pub async fn appended(&mut self) -> Result<AppendResult, PartitionAppendError> {
         // The job was dropped with its queue, because the disk threads have stopped.
-        (&mut self.appended).await.unwrap_or(Err(AppendRefused::Busy))
+        (&mut self.appended)
+            .await
+            .unwrap_or(Err(PartitionAppendError::Busy))
     }
 
     /// Waits until the requested acknowledgement level is reached, or until `deadline`.
-    pub async fn committed(self, deadline: Instant) -> Result<AppendResult, AppendRefused> {
+    pub async fn committed(self, deadline: Instant) -> Result<AppendResult, PartitionAppendError> {
         match tokio::time::timeout_at(deadline, self.done).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_)) | Err(_) => Err(AppendRefused::TimedOut),
+            Ok(Err(_)) | Err(_) => Err(PartitionAppendError::TimedOut),
         }
     }
 }
 
 /// The sending side of an [`AppendTicket`].
-struct Stub {
+struct TicketSenders {
     appended: Reply,
     done: Reply,
 }
 
-impl Stub {
-    fn refuse(self, why: AppendRefused) {
-        Due::new(self.appended, Err(why)).send();
-        Due::new(self.done, Err(why)).send();
+impl TicketSenders {
+    fn refuse(self, why: PartitionAppendError) {
+        ReadyResponse::new(self.appended, Err(why)).send();
+        ReadyResponse::new(self.done, Err(why)).send();
     }
 }
 
@@ -90,10 +92,10 @@ fn admit(
     state: &PartitionState,
     acks: Acks,
     leader_epoch: Option<LeaderEpoch>,
-) -> Result<LeaderEpoch, AppendRefused> {
+) -> Result<LeaderEpoch, PartitionAppendError> {
     let epoch = state.check_append(leader_epoch)?;
     if acks == Acks::All && state.is_under_min_isr() {
-        return Err(AppendRefused::NotEnoughReplicas);
+        return Err(PartitionAppendError::NotEnoughReplicas);
     }
     Ok(epoch)
 }
@@ -102,7 +104,7 @@ impl Partition {
     /// Checks that an append would be admitted now. Call it before validating the records, as Kafka does. A producer
     /// that got a retriable error for an earlier batch must not get a fatal error for a later one. It would bump its
     /// epoch, and the retry of the earlier batch would no longer be recognized as a duplicate.
-    pub fn check_produce(&self, acks: Acks) -> Result<(), AppendRefused> {
+    pub fn check_produce(&self, acks: Acks) -> Result<(), PartitionAppendError> {
         admit(&self.core.lock().state, acks, None).map(|_| ())
     }
 
@@ -116,32 +118,32 @@ impl Partition {
     pub fn append_from(&self, origin: Origin, request: ProduceAppend) -> AppendTicket {
         let (appended_reply, appended) = oneshot::channel();
         let (done_reply, done) = oneshot::channel();
-        let stub = Stub {
+        let senders = TicketSenders {
             appended: appended_reply,
             done: done_reply,
         };
         // Reject early if possible. The strand checks again.
         let admitted = admit(&self.core.lock().state, request.acks, request.leader_epoch);
         let refused = match admitted {
-            Err(why) => Some((stub, why)),
+            Err(why) => Some((senders, why)),
             Ok(_) => {
-                let (partition, slot) = (self.this(), Arc::new(parking_lot::Mutex::new(Some(stub))));
+                let (partition, slot) = (self.this(), Arc::new(parking_lot::Mutex::new(Some(senders))));
                 let filled = Arc::clone(&slot);
                 let queued = self.strand.submit(move || {
-                    let stub = filled.lock().take()?;
-                    let mut after = After::default();
-                    partition.append_now(origin, request, stub, &mut after);
+                    let senders = filled.lock().take()?;
+                    let mut after = DeferredActions::default();
+                    partition.append_now(origin, request, senders, &mut after);
                     // Notify the followers of the records before waiting for the local flush.
                     let flush = std::mem::take(&mut after.flush);
-                    partition.carry_out(after);
+                    partition.run_deferred(after);
                     flush.then(|| -> Epilogue { Box::new(move |blocking| partition.flush(blocking)) })
                 });
-                let stub = queued.err().and_then(|_| slot.lock().take());
-                stub.map(|stub| (stub, AppendRefused::Busy))
+                let senders = queued.err().and_then(|_| slot.lock().take());
+                senders.map(|senders| (senders, PartitionAppendError::Busy))
             }
         };
-        let not_queued = refused.map(|(stub, why)| {
-            stub.refuse(why);
+        let not_queued = refused.map(|(senders, why)| {
+            senders.refuse(why);
             why
         });
         AppendTicket {
@@ -152,11 +154,17 @@ impl Partition {
     }
 
     /// Appends the records. Runs on the strand.
-    fn append_now(&self, origin: Origin, request: ProduceAppend, stub: Stub, after: &mut After) {
+    fn append_now(
+        &self,
+        origin: Origin,
+        request: ProduceAppend,
+        senders: TicketSenders,
+        after: &mut DeferredActions,
+    ) {
         let admitted = admit(&self.core.lock().state, request.acks, request.leader_epoch);
         let epoch = match admitted {
             Ok(epoch) => epoch,
-            Err(why) => return stub.refuse(why),
+            Err(why) => return senders.refuse(why),
         };
         let acks = request.acks;
         // Keep a shared slice of the request for the tail cache. With LogAppendTime, the log stores different bytes.
@@ -174,9 +182,9 @@ impl Partition {
                 after.moved = true;
                 after.flush = info.flush_due;
                 metrics::counter!(metric_names::BYTES_IN).increment(info.bytes);
-                piece = batches
-                    .filter(|_| self.has_followers())
-                    .and_then(|batches| Piece::placed(&batches, info.first_offset, info.next_offset, epoch));
+                piece = batches.filter(|_| self.has_followers()).and_then(|batches| {
+                    TailEntry::placed(&batches, info.first_offset, info.next_offset, epoch)
+                });
                 (info.first_offset, info.next_offset, info.log_append_time)
             }
             Ok(AppendOutcome::Duplicate {
@@ -184,7 +192,7 @@ impl Partition {
                 last_offset,
                 log_append_time,
             }) => (first_offset, last_offset.next(), log_append_time),
-            Err(error) => return stub.refuse(self.append_refused(&error)),
+            Err(error) => return senders.refuse(self.map_append_error(&error)),
         };
         let result = AppendResult {
             base_offset: first_offset,
@@ -194,18 +202,18 @@ impl Partition {
         {
             let mut core = self.core.lock();
             core.refresh(&self.log.load(), after);
-            after.due.push(Due::new(stub.appended, Ok(result)));
+            after.due.push(ReadyResponse::new(senders.appended, Ok(result)));
             // The broker may have resigned its leaderships during the write.
             match core.state.check_append(Some(epoch)) {
-                Err(why) => after.due.push(Due::new(stub.done, Err(why.into()))),
+                Err(why) => after.due.push(ReadyResponse::new(senders.done, Err(why.into()))),
                 Ok(_) => {
                     if let Some(piece) = piece {
                         core.tail.push(piece);
                     }
                     match acks {
-                        Acks::None => after.due.push(Due::new(stub.done, Ok(result))),
-                        Acks::Leader => core.durable_here.wait(until, result, stub.done),
-                        Acks::All => core.wait_committed(until, result, stub.done, after),
+                        Acks::None => after.due.push(ReadyResponse::new(senders.done, Ok(result))),
+                        Acks::Leader => core.durable_here.wait(until, result, senders.done),
+                        Acks::All => core.wait_committed(until, result, senders.done, after),
                     }
                     core.durable_moved(&self.log.load(), after);
                     core.event(self, after, PartitionState::on_log_progress);
@@ -222,45 +230,51 @@ impl Partition {
             .is_ok_and(|leader| leader.replicas().len() > 1)
     }
 
-    fn append_refused(&self, error: &AppendError) -> AppendRefused {
+    fn map_append_error(&self, error: &AppendError) -> PartitionAppendError {
         match error {
-            AppendError::OutOfOrderSequence { .. } => AppendRefused::OutOfOrderSequence,
-            AppendError::InvalidProducerEpoch { .. } => AppendRefused::InvalidProducerEpoch,
-            AppendError::Transaction(error) => transaction_refused(error),
-            AppendError::Empty | AppendError::Batch(_) => AppendRefused::Malformed,
+            AppendError::OutOfOrderSequence { .. } => PartitionAppendError::OutOfOrderSequence,
+            AppendError::InvalidProducerEpoch { .. } => PartitionAppendError::InvalidProducerEpoch,
+            AppendError::Transaction(error) => map_transaction_error(error),
+            AppendError::Empty | AppendError::Batch(_) => PartitionAppendError::Malformed,
             AppendError::OffsetWentBack { .. }
             | AppendError::EpochWentBack { .. }
             | AppendError::OffsetsExhausted
             | AppendError::Storage(_) => {
                 tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "append failed");
                 self.storage_failed_if_dead();
-                AppendRefused::Storage
+                PartitionAppendError::Storage
             }
         }
     }
 }
 
-fn transaction_refused(error: &TransactionError) -> AppendRefused {
+fn map_transaction_error(error: &TransactionError) -> PartitionAppendError {
     match error {
         TransactionError::NotBegun { .. } | TransactionError::Outside { .. } => {
-            AppendRefused::TransactionState
+            PartitionAppendError::TransactionState
         }
-        TransactionError::StillOpen { .. } => AppendRefused::EarlierTransaction,
-        TransactionError::CoordinatorFenced { .. } => AppendRefused::CoordinatorFenced,
+        TransactionError::StillOpen { .. } => PartitionAppendError::EarlierTransaction,
+        TransactionError::CoordinatorFenced { .. } => PartitionAppendError::CoordinatorFenced,
         TransactionError::LedAnew { .. } => RoleError::NotLeader.into(),
-        TransactionError::ControlRecords => AppendRefused::ControlRecords,
+        TransactionError::ControlRecords => PartitionAppendError::ControlRecords,
     }
 }
 
-impl super::Core {
+impl super::PartitionCore {
     /// Makes an `acks=all` request wait for the high watermark, unless the response is already known. A duplicate may
     /// be committed already. If the ISR is below the minimum, the wait could be unbounded, so the request fails.
-    fn wait_committed(&mut self, until: Offset, result: AppendResult, reply: Reply, after: &mut After) {
+    fn wait_committed(
+        &mut self,
+        until: Offset,
+        result: AppendResult,
+        reply: Reply,
+        after: &mut DeferredActions,
+    ) {
         if until <= self.state.high_watermark() {
-            after.due.push(Due::new(reply, Ok(result)));
+            after.due.push(ReadyResponse::new(reply, Ok(result)));
         } else if self.state.is_under_min_isr() {
-            let why = AppendRefused::NotEnoughReplicasAfterAppend;
-            after.due.push(Due::new(reply, Err(why)));
+            let why = PartitionAppendError::NotEnoughReplicasAfterAppend;
+            after.due.push(ReadyResponse::new(reply, Err(why)));
         } else {
             self.committed.wait(until, result, reply);
         }

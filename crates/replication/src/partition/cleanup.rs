@@ -3,7 +3,7 @@
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{CleanupBounds, CompactionProgress, RemovalBounds};
 
-use super::{After, Partition};
+use super::{DeferredActions, Partition};
 use crate::{Effects, LeaderState, Role};
 
 impl Partition {
@@ -11,7 +11,7 @@ impl Partition {
     ///
     /// The cleaner asks before and after each cleaning, so this also passes its progress on to the other replicas.
     pub fn cleanup_bounds(&self) -> Option<CleanupBounds> {
-        let mut after = After::default();
+        let mut after = DeferredActions::default();
         let bounds = {
             let mut core = self.core.lock();
             if matches!(core.state.role(), Role::Failed) {
@@ -36,17 +36,17 @@ impl Partition {
                 removal: core.state.removal_bounds(),
             }
         };
-        self.carry_out(after);
+        self.run_deferred(after);
         Some(bounds)
     }
 
     /// Handles a follower's compaction report. Call it before the fetch that carries the report.
     pub fn on_follower_compaction(&self, from: BrokerId, epoch: LeaderEpoch, progress: CompactionProgress) {
-        let mut after = After::default();
+        let mut after = DeferredActions::default();
         self.core.lock().event(self, &mut after, |state, facts| {
             state.on_follower_compaction(from, epoch, progress, facts)
         });
-        self.carry_out(after);
+        self.run_deferred(after);
     }
 
     /// Applies the removal bounds that the leader of `epoch` has sent.
@@ -83,15 +83,15 @@ impl Partition {
             tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, %offset, "cannot move the log start");
             self.storage_failed_if_dead();
         }
-        let mut after = After {
+        let mut after = DeferredActions {
             moved: true,
-            ..After::default()
+            ..DeferredActions::default()
         };
         {
             let mut core = self.core.lock();
             core.retention_checked = core.retention_checked.max(Some((epoch, offset)));
             core.event(self, &mut after, |_, _| Effects::default());
         }
-        self.carry_out(after);
+        self.run_deferred(after);
     }
 }

@@ -4,20 +4,20 @@
 use protocol::Offset;
 use tokio::sync::oneshot;
 
-use super::{After, Core, Partition};
-use crate::listeners::Interest;
-use crate::{Effects, Facts, ReadRefused, RoleError};
+use super::{DeferredActions, Partition, PartitionCore};
+use crate::listeners::ChangeKind;
+use crate::{Effects, EventContext, PartitionReadError, RoleError};
 
 /// A DeleteRecords request that waits until every live replica's log start offset has reached `up_to`.
 #[derive(Debug)]
-pub(super) struct Deletion {
+pub(super) struct PendingDeletion {
     up_to: Offset,
     reply: oneshot::Sender<Result<(), RoleError>>,
 }
 
-impl Core {
+impl PartitionCore {
     /// Completes the requests whose records every live replica has deleted.
-    pub(super) fn release_deletions(&mut self, facts: &Facts<'_>) {
+    pub(super) fn release_deletions(&mut self, facts: &EventContext<'_>) {
         // Drop the requests that have timed out.
         self.deletions.retain(|deletion| !deletion.reply.is_closed());
         if self.deletions.is_empty() {
@@ -34,13 +34,13 @@ impl Core {
     }
 
     /// Fails all waiting requests. A replica that is no longer the leader does not learn the others' log start offsets.
-    pub(super) fn abandon_deletions(&mut self, why: RoleError) {
+    pub(super) fn fail_deletions(&mut self, why: RoleError) {
         answer(std::mem::take(&mut self.deletions), Err(why));
     }
 }
 
 /// Completes the requests. Sending only wakes a task, so this is safe under the core's lock.
-fn answer(deletions: Vec<Deletion>, outcome: Result<(), RoleError>) {
+fn answer(deletions: Vec<PendingDeletion>, outcome: Result<(), RoleError>) {
     for deletion in deletions {
         // The request may just have timed out.
         let _ = deletion.reply.send(outcome);
@@ -50,21 +50,21 @@ fn answer(deletions: Vec<Deletion>, outcome: Result<(), RoleError>) {
 impl Partition {
     /// Deletes the leader's records below `up_to`, or below the high watermark if it is `None`. Returns the new log
     /// start offset, which is sent to the followers immediately. [`Partition::deleted_by_all`] waits for them.
-    pub async fn delete_records(&self, up_to: Option<Offset>) -> Result<Offset, ReadRefused> {
+    pub async fn delete_records(&self, up_to: Option<Offset>) -> Result<Offset, PartitionReadError> {
         let partition = self.this();
         let deleted = self.strand.run(move || partition.delete_now(up_to)).await;
-        let log_start = deleted.map_err(|_| ReadRefused::Busy)??;
-        self.listeners.tell(self.tp, Interest::Log);
+        let log_start = deleted.map_err(|_| PartitionReadError::Busy)??;
+        self.listeners.notify(self.tp, ChangeKind::Log);
         Ok(log_start)
     }
 
     /// Runs on the strand, so that the role cannot change between reading the high watermark and deleting.
-    fn delete_now(&self, up_to: Option<Offset>) -> Result<Offset, ReadRefused> {
+    fn delete_now(&self, up_to: Option<Offset>) -> Result<Offset, PartitionReadError> {
         let high_watermark = self.core.lock().state.settled_high_watermark(None)?;
         let log = self.log.load();
         let target = up_to.unwrap_or(high_watermark);
         if target > high_watermark {
-            return Err(ReadRefused::OutOfRange {
+            return Err(PartitionReadError::OutOfRange {
                 from: target,
                 log_start: log.log_start_offset(),
                 end: high_watermark,
@@ -73,24 +73,24 @@ impl Partition {
         if target > log.log_start_offset()
             && let Err(error) = log.advance_log_start(target)
         {
-            return Err(self.read_refused(target, &error, true));
+            return Err(self.map_read_error(target, &error, true));
         }
         Ok(log.log_start_offset())
     }
 
     /// Waits until every live replica has deleted the records below `up_to`, so that no later leader serves them. The
     /// caller must apply its own timeout.
-    pub async fn deleted_by_all(&self, up_to: Offset) -> Result<(), ReadRefused> {
+    pub async fn deleted_by_all(&self, up_to: Offset) -> Result<(), PartitionReadError> {
         let (reply, answer) = oneshot::channel();
-        let mut after = After::default();
+        let mut after = DeferredActions::default();
         {
             let mut core = self.core.lock();
             core.state.check_append(None)?;
-            core.deletions.push(Deletion { up_to, reply });
+            core.deletions.push(PendingDeletion { up_to, reply });
             // The followers may have deleted the records already.
             core.event(self, &mut after, |_, _| Effects::default());
         }
-        self.carry_out(after);
+        self.run_deferred(after);
         Ok(answer.await.unwrap_or(Err(RoleError::NotLeader))?)
     }
 }

@@ -3,19 +3,19 @@
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
 use storage::ReadRequest;
 
-use super::{After, LogEpochs, Partition, judged::CutSince};
+use super::{DeferredActions, LogEpochs, Partition, read_guard::LogTruncated};
 use crate::{
-    Effects, FetchRefused, FetchVerdict, FollowerCondition, FollowerFetch, Leading, ReadRefused, ReplicaRead,
-    RoleError,
+    Effects, FetchVerdict, FollowerFetch, FollowerFetchError, FollowerStatus, LeaderOffsets,
+    PartitionReadError, ReplicaRead, RoleError,
 };
 
 impl Partition {
     /// Returns the leader's epoch and offsets, or an error if this replica is not the leader.
-    pub fn leading(&self) -> Result<Leading, RoleError> {
+    pub fn leading(&self) -> Result<LeaderOffsets, RoleError> {
         let core = self.core.lock();
         let leader_epoch = core.state.check_append(None)?;
         let view = core.view(&self.log.load());
-        Ok(Leading {
+        Ok(LeaderOffsets {
             leader_epoch,
             log_end: view.end,
             high_watermark: core.state.high_watermark(),
@@ -25,12 +25,12 @@ impl Partition {
     }
 
     /// Handles the status that a follower reports in addition to its log position.
-    pub fn on_follower_condition(&self, from: BrokerId, epoch: LeaderEpoch, condition: FollowerCondition) {
-        let mut after = After::default();
+    pub fn on_follower_condition(&self, from: BrokerId, epoch: LeaderEpoch, condition: FollowerStatus) {
+        let mut after = DeferredActions::default();
         self.core.lock().event(self, &mut after, |state, facts| {
             state.on_follower_condition(from, epoch, condition, facts)
         });
-        self.carry_out(after);
+        self.run_deferred(after);
     }
 
     /// Handles a follower's fetch, which is also its acknowledgement.
@@ -39,8 +39,8 @@ impl Partition {
         from: BrokerId,
         broker_epoch: BrokerEpoch,
         fetch: &FollowerFetch,
-    ) -> Result<FetchVerdict, FetchRefused> {
-        let mut after = After::default();
+    ) -> Result<FetchVerdict, FollowerFetchError> {
+        let mut after = DeferredActions::default();
         let mut verdict = None;
         let mut core = self.core.lock();
         core.event(self, &mut after, |state, facts| {
@@ -61,16 +61,16 @@ impl Partition {
             Ok(FetchVerdict::Diverged { end_offset, .. }) => {
                 end_offset < position.log_start && position.log_start < position.log_end
             }
-            Err(refused) => refused == FetchRefused::IncompleteLog,
+            Err(refused) => refused == FollowerFetchError::IncompleteLog,
             Ok(FetchVerdict::Continue { .. }) => false,
         };
         let checks_retention =
             discards_log && core.retention_checked < Some((fetch.leader_epoch, position.log_start));
         drop(core);
-        self.carry_out(after);
+        self.run_deferred(after);
         if checks_retention {
             self.check_retention(fetch.leader_epoch, position.log_start);
-            verdict = Err(FetchRefused::RetentionPending);
+            verdict = Err(FollowerFetchError::RetentionPending);
         }
         verdict
     }
@@ -86,13 +86,13 @@ impl Partition {
         max_bytes: usize,
         epoch: LeaderEpoch,
     ) -> Result<ReplicaRead, ErrorCode> {
-        let (upper, high_watermark, log_start, tail, judged) = {
+        let (upper, high_watermark, log_start, tail, read_guard) = {
             let core = self.core.lock();
             core.state.check_append(Some(epoch)).map_err(RoleError::code)?;
             let view = core.view(&self.log.load());
             let tail = core.tail.find(from, max_bytes);
             let high_watermark = core.state.high_watermark();
-            (view.end, high_watermark, view.start, tail, self.judged())
+            (view.end, high_watermark, view.start, tail, self.read_guard())
         };
         let nothing = ReplicaRead {
             batches: bytes::Bytes::new(),
@@ -120,10 +120,10 @@ impl Partition {
             max_bytes,
             min_one_batch: true,
         };
-        match self.read_judged(judged, move |log| log.read(read)).await {
-            Err(_busy) => Err(ReadRefused::Busy.code()),
-            Ok(Err(CutSince)) => Ok(nothing),
-            Ok(Ok(Err(error))) => Err(self.read_refused(from, &error, false).code()),
+        match self.read_guarded(read_guard, move |log| log.read(read)).await {
+            Err(_busy) => Err(PartitionReadError::Busy.code()),
+            Ok(Err(LogTruncated)) => Ok(nothing),
+            Ok(Ok(Err(error))) => Err(self.map_read_error(from, &error, false).code()),
             Ok(Ok(Ok(outcome))) => Ok(ReplicaRead {
                 base: outcome.first.unwrap_or(from),
                 next: outcome.next_offset,

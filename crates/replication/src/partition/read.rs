@@ -8,9 +8,9 @@ use storage::{
 
 use super::{
     Partition,
-    judged::{CutSince, Judged},
+    read_guard::{LogTruncated, ReadGuard},
 };
-use crate::{ReadRefused, RoleError};
+use crate::{PartitionReadError, RoleError};
 
 /// A consumer's isolation level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,13 +87,13 @@ impl<R> FetchedRecords<R> {
 struct AllowedRead {
     read: ReadRequest,
     isolation: Isolation,
-    judged: Judged,
+    read_guard: ReadGuard,
     /// Whether this is the partition's only replica.
     sole: bool,
 }
 
-impl From<CutSince> for ReadRefused {
-    fn from(_: CutSince) -> Self {
+impl From<LogTruncated> for PartitionReadError {
+    fn from(_: LogTruncated) -> Self {
         RoleError::NotLeader.into()
     }
 }
@@ -111,7 +111,7 @@ impl Isolation {
 impl Partition {
     /// Reads records on a disk thread. If there are no records yet, it returns an empty result without disk I/O. Use
     /// [`Partition::subscribe_high_watermark`] to learn when to retry.
-    pub async fn read(&self, request: FetchRead) -> Result<FetchedRecords, ReadRefused> {
+    pub async fn read(&self, request: FetchRead) -> Result<FetchedRecords, PartitionReadError> {
         let (mut found, allowed) = self.allow(request)?;
         if let Some(allowed) = allowed {
             let CommittedRead { read, aborted } = self.read_disk(allowed).await?;
@@ -126,7 +126,7 @@ impl Partition {
         &self,
         request: FetchRead,
         transfer: Transfer,
-    ) -> Result<(FetchedRecords<Records>, Offset), ReadRefused> {
+    ) -> Result<(FetchedRecords<Records>, Offset), PartitionReadError> {
         let (found, allowed) = self.allow(request)?;
         let (mut found, mut next) = (found.map(Records::Memory), request.from);
         if let Some(allowed) = allowed {
@@ -142,9 +142,9 @@ impl Partition {
     }
 
     /// Validates a read. Returns the response without records and, if there are records, the read that gets them.
-    fn allow(&self, request: FetchRead) -> Result<(FetchedRecords, Option<AllowedRead>), ReadRefused> {
+    fn allow(&self, request: FetchRead) -> Result<(FetchedRecords, Option<AllowedRead>), PartitionReadError> {
         let core = self.core.lock();
-        let judged = self.judged();
+        let read_guard = self.read_guard();
         let view = core.view(&self.log.load());
         let committed = core.state.check_read(
             request.from,
@@ -154,7 +154,7 @@ impl Partition {
         )?;
         // A follower whose high watermark is below the fetch offset reports none, because clients would mistake it for
         // a truncation.
-        let settled = core.state.settled_high_watermark(None) != Err(ReadRefused::NotAvailable)
+        let settled = core.state.settled_high_watermark(None) != Err(PartitionReadError::NotAvailable)
             && (request.from <= committed || core.state.leader().is_ok());
         let asked = request.last_fetched_epoch;
         let stable = self.log.load().last_stable_offset(committed);
@@ -184,7 +184,7 @@ impl Partition {
                 min_one_batch: request.min_one_batch,
             },
             isolation: request.isolation,
-            judged,
+            read_guard,
             sole,
         };
         Ok((found, (has_records && wants_records).then_some(allowed)))
@@ -195,7 +195,7 @@ impl Partition {
         allowed: &AllowedRead,
         transfer: Transfer,
     ) -> Option<(Records, Vec<AbortedTransaction>, Offset)> {
-        let read = allowed.judged.cached_read(allowed.read)?;
+        let read = allowed.read_guard.cached_read(allowed.read)?;
         self.shared.bulk.turn(read.size()).await;
         let (records, next) = read.records(transfer)?;
         let aborted = match allowed.isolation {
@@ -205,22 +205,22 @@ impl Partition {
         Some((records, aborted, next))
     }
 
-    async fn read_disk(&self, allowed: AllowedRead) -> Result<CommittedRead, ReadRefused> {
+    async fn read_disk(&self, allowed: AllowedRead) -> Result<CommittedRead, PartitionReadError> {
         let AllowedRead {
             read,
             isolation,
-            judged,
+            read_guard,
             sole,
         } = allowed;
-        let reading = self.read_judged(judged, move |log| match isolation {
+        let reading = self.read_guarded(read_guard, move |log| match isolation {
             Isolation::ReadCommitted => log.read_committed(read),
             Isolation::ReadUncommitted => log.read(read).map(|read| CommittedRead {
                 read,
                 aborted: Vec::new(),
             }),
         });
-        let outcome = reading.await.map_err(|_busy| ReadRefused::Busy)??;
-        outcome.map_err(|error| self.read_refused(read.from, &error, sole))
+        let outcome = reading.await.map_err(|_busy| PartitionReadError::Busy)??;
+        outcome.map_err(|error| self.map_read_error(read.from, &error, sole))
     }
 
     /// Returns the in-sync followers that can serve a consumer at offset `from`, each with its durable offset. The list
@@ -241,17 +241,20 @@ impl Partition {
     /// Returns the offset at which to resume after a read at `from` hit corrupt data or returned nothing. That is the
     /// next intact batch or the log end offset, as found by [`Log::behind_damage`]. Only a leader that is the
     /// partition's sole replica may skip data. Otherwise another replica can repair the damage.
-    pub async fn behind_damage(&self, from: Offset) -> Result<Offset, ReadRefused> {
-        let judged = {
+    pub async fn behind_damage(&self, from: Offset) -> Result<Offset, PartitionReadError> {
+        let read_guard = {
             let core = self.core.lock();
             if core.state.leader()?.replicas().len() != 1 {
-                return Err(ReadRefused::Corrupt);
+                return Err(PartitionReadError::Corrupt);
             }
-            self.judged()
+            self.read_guard()
         };
-        match self.read_judged(judged, move |log| log.behind_damage(from)).await {
-            Err(_busy) => Err(ReadRefused::Busy),
-            Ok(found) => found?.map_err(|error| self.read_refused(from, &error, true)),
+        match self
+            .read_guarded(read_guard, move |log| log.behind_damage(from))
+            .await
+        {
+            Err(_busy) => Err(PartitionReadError::Busy),
+            Ok(found) => found?.map_err(|error| self.map_read_error(from, &error, true)),
         }
     }
 
@@ -264,11 +267,16 @@ impl Partition {
 
     /// Maps a storage error to a read error. Corruption takes the replica offline if another replica can rebuild it. A
     /// sole replica stays online to serve its intact records.
-    pub(super) fn read_refused(&self, from: Offset, error: &StorageError, sole: bool) -> ReadRefused {
+    pub(super) fn map_read_error(
+        &self,
+        from: Offset,
+        error: &StorageError,
+        sole: bool,
+    ) -> PartitionReadError {
         match error {
             StorageError::OffsetOutOfRange {
                 log_start, log_end, ..
-            } => ReadRefused::OutOfRange {
+            } => PartitionReadError::OutOfRange {
                 from,
                 log_start: *log_start,
                 end: *log_end,
@@ -278,18 +286,21 @@ impl Partition {
                 if !sole {
                     self.storage_failed();
                 }
-                ReadRefused::Corrupt
+                PartitionReadError::Corrupt
             }
             other => {
                 tracing::error!(topic = %self.topic, partition = %self.tp.partition, error = %other, "read failed");
                 self.storage_failed_if_dead();
-                ReadRefused::Storage
+                PartitionReadError::Storage
             }
         }
     }
 
     /// Returns the log start offset and the leader epoch of its record.
-    pub fn earliest(&self, asked: Option<LeaderEpoch>) -> Result<(Offset, Option<LeaderEpoch>), ReadRefused> {
+    pub fn earliest(
+        &self,
+        asked: Option<LeaderEpoch>,
+    ) -> Result<(Offset, Option<LeaderEpoch>), PartitionReadError> {
         let core = self.core.lock();
         core.state.check_append(asked)?;
         let log = self.log.load();
@@ -303,7 +314,7 @@ impl Partition {
         &self,
         asked: Option<LeaderEpoch>,
         isolation: Isolation,
-    ) -> Result<(Offset, LeaderEpoch), ReadRefused> {
+    ) -> Result<(Offset, LeaderEpoch), PartitionReadError> {
         let core = self.core.lock();
         let end = core.state.settled_high_watermark(asked)?;
         let epoch = core.state.check_append(asked)?;
@@ -317,7 +328,7 @@ impl Partition {
         timestamp: i64,
         asked: Option<LeaderEpoch>,
         isolation: Isolation,
-    ) -> Result<Option<TimestampedOffset>, ReadRefused> {
+    ) -> Result<Option<TimestampedOffset>, PartitionReadError> {
         self.search(asked, isolation, move |log| log.offset_for_timestamp(timestamp))
             .await
     }
@@ -327,7 +338,7 @@ impl Partition {
         &self,
         asked: Option<LeaderEpoch>,
         isolation: Isolation,
-    ) -> Result<Option<TimestampedOffset>, ReadRefused> {
+    ) -> Result<Option<TimestampedOffset>, PartitionReadError> {
         self.search(asked, isolation, Log::max_timestamp).await
     }
 
@@ -336,17 +347,17 @@ impl Partition {
         asked: Option<LeaderEpoch>,
         isolation: Isolation,
         search: impl FnOnce(&Log) -> Result<Option<TimestampedOffset>, StorageError> + Send + 'static,
-    ) -> Result<Option<TimestampedOffset>, ReadRefused> {
-        let (end, judged) = {
+    ) -> Result<Option<TimestampedOffset>, PartitionReadError> {
+        let (end, read_guard) = {
             let core = self.core.lock();
             let committed = core.state.settled_high_watermark(asked)?;
-            (isolation.end(&self.log.load(), committed), self.judged())
+            (isolation.end(&self.log.load(), committed), self.read_guard())
         };
-        match self.read_judged(judged, search).await {
-            Err(_busy) => Err(ReadRefused::Busy),
+        match self.read_guarded(read_guard, search).await {
+            Err(_busy) => Err(PartitionReadError::Busy),
             Ok(found) => match found? {
                 Ok(found) => Ok(found.filter(|found| found.offset < end)),
-                Err(error) => Err(self.read_refused(end, &error, true)),
+                Err(error) => Err(self.map_read_error(end, &error, true)),
             },
         }
     }

@@ -7,15 +7,15 @@ use protocol::{LeaderEpoch, Offset, batch::BatchHeader};
 use storage::{AppendError, AppendInfo, Log, StorageError};
 use tokio::sync::oneshot;
 
-use super::{After, Partition};
-use crate::{Following, PartitionState, Position, ReplicaError, disk::Blocking, metric_names};
+use super::{DeferredActions, Partition};
+use crate::{FollowerSnapshot, LogPosition, PartitionState, ReplicationError, disk::Blocking, metric_names};
 
 impl Partition {
     /// Returns the replica's leader and log position, or `None` if it is the leader or the partition has none.
-    pub fn following(&self) -> Option<Following> {
+    pub fn following(&self) -> Option<FollowerSnapshot> {
         let core = self.core.lock();
         let (leader, leader_epoch) = core.state.following()?;
-        Some(Following {
+        Some(FollowerSnapshot {
             leader,
             leader_epoch,
             in_sync: core.state.is_in_sync_follower(),
@@ -38,20 +38,20 @@ impl Partition {
         batches: Bytes,
         high_watermark: Offset,
         log_start: Offset,
-    ) -> impl Future<Output = Result<(), ReplicaError>> + Send + 'static + use<> {
+    ) -> impl Future<Output = Result<(), ReplicationError>> + Send + 'static + use<> {
         let (done, result) = oneshot::channel();
         if batches.is_empty() && log_start <= self.log.load().log_start_offset() {
             // This cannot fail, because the receiver is still held here.
-            let _ = done.send(self.hear_high_watermark(leader_epoch, high_watermark));
+            let _ = done.send(self.apply_high_watermark(leader_epoch, high_watermark));
         } else {
             let partition = self.this();
             // If the queue is full, the sender is dropped with the job.
             let _ = self.strand.submit(move || {
-                let mut after = After::default();
+                let mut after = DeferredActions::default();
                 let mut appended =
                     partition.append_sent(leader_epoch, previous, batches, high_watermark, &mut after);
                 // A follower can free space on a full disk only by advancing its log start offset.
-                if matches!(appended, Ok(()) | Err(ReplicaError::Exhausted)) {
+                if matches!(appended, Ok(()) | Err(ReplicationError::Exhausted)) {
                     let followed = partition.follow_log_start(log_start);
                     appended = appended.and(followed);
                 }
@@ -61,17 +61,21 @@ impl Partition {
                         let is_awaited = partition.log.load().config().syncs_before_ack();
                         partition.flush(if is_awaited { blocking } else { Blocking::Forbidden });
                     }
-                    partition.carry_out(after);
+                    partition.run_deferred(after);
                     // The stream may have ended.
                     let _ = done.send(appended);
                 }))
             });
         }
-        async move { result.await.unwrap_or(Err(ReplicaError::Busy)) }
+        async move { result.await.unwrap_or(Err(ReplicationError::Busy)) }
     }
 
-    fn hear_high_watermark(&self, epoch: LeaderEpoch, high_watermark: Offset) -> Result<(), ReplicaError> {
-        let mut after = After::default();
+    fn apply_high_watermark(
+        &self,
+        epoch: LeaderEpoch,
+        high_watermark: Offset,
+    ) -> Result<(), ReplicationError> {
+        let mut after = DeferredActions::default();
         {
             let mut core = self.core.lock();
             core.state.check_follows(epoch)?;
@@ -79,7 +83,7 @@ impl Partition {
                 state.on_leader_high_watermark(high_watermark, facts)
             });
         }
-        self.carry_out(after);
+        self.run_deferred(after);
         Ok(())
     }
 
@@ -90,13 +94,13 @@ impl Partition {
         previous: Offset,
         batches: Bytes,
         high_watermark: Offset,
-        after: &mut After,
-    ) -> Result<(), ReplicaError> {
+        after: &mut DeferredActions,
+    ) -> Result<(), ReplicationError> {
         {
             let core = self.core.lock();
             core.state.check_follows(epoch)?;
             if core.end != previous {
-                return Err(ReplicaError::NotNext {
+                return Err(ReplicationError::NotNext {
                     previous,
                     log_end: core.end,
                 });
@@ -132,7 +136,7 @@ impl Partition {
     }
 
     /// Advances the log start offset to the leader's, but not past this replica's high watermark.
-    fn follow_log_start(&self, log_start: Offset) -> Result<(), ReplicaError> {
+    fn follow_log_start(&self, log_start: Offset) -> Result<(), ReplicationError> {
         let target = log_start.min(self.core.lock().state.high_watermark());
         let log = self.log();
         if target <= log.log_start_offset() {
@@ -149,7 +153,7 @@ impl Partition {
     }
 
     /// Evicts a follower's older records from the page cache. Called after a flush.
-    pub(super) fn spare_page_cache(&self) {
+    pub(super) fn evict_page_cache(&self) {
         let follows = self.core.lock().state.following().is_some();
         if follows {
             self.log.load().evict_behind(self.follower_cache_bytes());
@@ -166,10 +170,10 @@ impl Partition {
         }
     }
 
-    fn replica_error(&self, error: &AppendError) -> ReplicaError {
+    fn replica_error(&self, error: &AppendError) -> ReplicationError {
         tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, "replication failed");
         match error {
-            AppendError::Storage(storage) if storage.is_exhaustion() => ReplicaError::Exhausted,
+            AppendError::Storage(storage) if storage.is_exhaustion() => ReplicationError::Exhausted,
             AppendError::Storage(StorageError::Corrupt { .. }) | AppendError::OffsetsExhausted => {
                 self.storage_failed();
                 crate::RoleError::Failed.into()
@@ -178,7 +182,7 @@ impl Partition {
                 // After an I/O error the log is either usable or marked as failed. In both cases the data was not
                 // appended.
                 self.storage_failed_if_dead();
-                ReplicaError::Exhausted
+                ReplicationError::Exhausted
             }
             AppendError::Empty
             | AppendError::Batch(_)
@@ -186,27 +190,27 @@ impl Partition {
             | AppendError::EpochWentBack { .. }
             | AppendError::OutOfOrderSequence { .. }
             | AppendError::Transaction(_)
-            | AppendError::InvalidProducerEpoch { .. } => ReplicaError::Damaged,
+            | AppendError::InvalidProducerEpoch { .. } => ReplicationError::Damaged,
         }
     }
 
     /// Truncates the log to the highest offset at which it can still match the leader's (KIP-101, KIP-279). `diverged`
-    /// is the [`crate::FetchVerdict::Diverged`] that the leader of `leader_epoch` returned for a fetch at `judged`. The
+    /// is the [`crate::FetchVerdict::Diverged`] that the leader of `leader_epoch` returned for a fetch at `validated`. The
     /// next fetch either continues or diverges again at a lower offset.
     ///
-    /// A log that no longer ends at `judged` is left unchanged. Within one leader epoch, any newer records came from
+    /// A log that no longer ends at `validated` is left unchanged. Within one leader epoch, any newer records came from
     /// that leader and may have been acknowledged.
     pub async fn truncate_for(
         &self,
         leader_epoch: LeaderEpoch,
-        judged: Position,
+        validated: LogPosition,
         diverged: (Option<LeaderEpoch>, Offset),
-    ) -> Result<Position, ReplicaError> {
+    ) -> Result<LogPosition, ReplicationError> {
         let partition = self.this();
         let cut = self
             .strand
             .run(move || {
-                partition.check_judged(judged)?;
+                partition.check_position(validated)?;
                 partition.cut(leader_epoch, |end, start| {
                     let (epoch, leader_end) = diverged;
                     let own_end =
@@ -219,7 +223,7 @@ impl Partition {
                 })
             })
             .await;
-        cut.map_err(|_| ReplicaError::Busy)?
+        cut.map_err(|_| ReplicationError::Busy)?
     }
 
     /// Empties the log and restarts it at the leader's log start offset, because the leader of `leader_epoch` has
@@ -228,7 +232,7 @@ impl Partition {
         &self,
         leader_epoch: LeaderEpoch,
         log_start: Offset,
-    ) -> Result<Position, ReplicaError> {
+    ) -> Result<LogPosition, ReplicationError> {
         let partition = self.this();
         let restarted = self
             .strand
@@ -239,7 +243,7 @@ impl Partition {
                     core.end
                 };
                 if log_end >= log_start {
-                    return Err(ReplicaError::Outdated { log_end });
+                    return Err(ReplicationError::Outdated { log_end });
                 }
                 tracing::warn!(
                     topic = %partition.topic,
@@ -257,12 +261,12 @@ impl Partition {
                 partition.restart(log_start)
             })
             .await;
-        restarted.map_err(|_| ReplicaError::Busy)?
+        restarted.map_err(|_| ReplicationError::Busy)?
     }
 
-    /// Takes the replica offline after the leader of `leader_epoch` responded [`crate::FetchRefused::IncompleteLog`].
+    /// Takes the replica offline after the leader of `leader_epoch` responded [`crate::FollowerFetchError::IncompleteLog`].
     /// The controller then removes it from the ELR, and only after that is it set aside and copied again.
-    pub async fn leave_elr(&self, leader_epoch: LeaderEpoch) -> Result<Position, ReplicaError> {
+    pub async fn leave_elr(&self, leader_epoch: LeaderEpoch) -> Result<LogPosition, ReplicationError> {
         let partition = self.this();
         let left = self
             .strand
@@ -282,17 +286,17 @@ impl Partition {
                 Ok(position)
             })
             .await;
-        left.map_err(|_| ReplicaError::Busy)?
+        left.map_err(|_| ReplicationError::Busy)?
     }
 
     /// Checks that the log still has the last epoch and end offset that the leader validated. Runs on the strand.
-    fn check_judged(&self, judged: Position) -> Result<(), ReplicaError> {
+    fn check_position(&self, validated: LogPosition) -> Result<(), ReplicationError> {
         let core = self.core.lock();
         let now = core.position(&self.log.load());
-        if (now.last_epoch, now.log_end) == (judged.last_epoch, judged.log_end) {
+        if (now.last_epoch, now.log_end) == (validated.last_epoch, validated.log_end) {
             Ok(())
         } else {
-            Err(ReplicaError::Outdated { log_end: now.log_end })
+            Err(ReplicationError::Outdated { log_end: now.log_end })
         }
     }
 
@@ -301,7 +305,7 @@ impl Partition {
         &self,
         leader_epoch: LeaderEpoch,
         target: impl FnOnce(Offset, Offset) -> Offset,
-    ) -> Result<Position, ReplicaError> {
+    ) -> Result<LogPosition, ReplicationError> {
         let start = self.log.load().log_start_offset();
         let (end, high_watermark) = {
             let core = self.core.lock();
@@ -340,7 +344,7 @@ impl Partition {
         self.change_log(target, |log| log.truncate_to(target))
     }
 
-    fn restart(&self, at: Offset) -> Result<Position, ReplicaError> {
+    fn restart(&self, at: Offset) -> Result<LogPosition, ReplicationError> {
         self.change_log(at, |log| log.truncate_fully_and_start_at(at))
     }
 
@@ -350,7 +354,7 @@ impl Partition {
         &self,
         end: Offset,
         change: impl FnOnce(&Log) -> Result<(), StorageError>,
-    ) -> Result<Position, ReplicaError> {
+    ) -> Result<LogPosition, ReplicationError> {
         {
             let mut core = self.core.lock();
             core.end = core.end.min(end);
@@ -360,10 +364,10 @@ impl Partition {
             core.state.on_truncated(view);
         }
         let changed = change(&self.log.load());
-        let mut after = After {
+        let mut after = DeferredActions {
             moved: true,
             high_watermark_moved: true,
-            ..After::default()
+            ..DeferredActions::default()
         };
         let position = {
             let mut core = self.core.lock();
@@ -375,7 +379,7 @@ impl Partition {
             after.flush = core.durable < core.end;
             core.position(&self.log.load())
         };
-        self.carry_out(after);
+        self.run_deferred(after);
         changed.map_err(|error| self.replica_error(&AppendError::Storage(error)))?;
         Ok(position)
     }
@@ -387,19 +391,19 @@ fn lacks_room(error: &AppendError) -> bool {
 
 /// Checks that no batch has a later epoch than the leader that sent it. A deposed leader that is already a follower
 /// could otherwise pass on the new leader's records, after records that the new leader does not have.
-fn check_epochs(batches: &[u8], leader_epoch: LeaderEpoch) -> Result<(), ReplicaError> {
+fn check_epochs(batches: &[u8], leader_epoch: LeaderEpoch) -> Result<(), ReplicationError> {
     let mut rest = batches;
     while !rest.is_empty() {
         let Ok(header) = BatchHeader::parse(rest) else {
-            return Err(ReplicaError::Damaged);
+            return Err(ReplicationError::Damaged);
         };
         if header.leader_epoch > leader_epoch {
-            return Err(ReplicaError::LaterEpoch {
+            return Err(ReplicationError::LaterEpoch {
                 found: header.leader_epoch,
                 leader_epoch,
             });
         }
-        rest = rest.get(header.size..).ok_or(ReplicaError::Damaged)?;
+        rest = rest.get(header.size..).ok_or(ReplicationError::Damaged)?;
     }
     Ok(())
 }

@@ -6,49 +6,51 @@ use metadata::PartitionRegistration;
 use protocol::BrokerEpoch;
 use storage::{Log, LogConfig};
 
-use super::{After, Copying, Partition};
+use super::{DeferredActions, Partition, ThrottleConfig};
 use crate::{
     Assignment, Effects, PartitionState, Role, RoleError, Transition,
     change_log::log_change,
     disk::{DiskBusy, StrandHold},
-    shared::Lease,
+    shared::LeadershipLease,
 };
 
 /// The role and configuration that the metadata assigns to a replica.
 #[derive(Clone, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct RoleAssignment {
     pub(crate) registration: Arc<PartitionRegistration>,
     pub(crate) my_epoch: BrokerEpoch,
     /// The lease under which the broker received this assignment.
-    pub(crate) lease: Lease,
+    pub(crate) lease: LeadershipLease,
     pub(crate) min_isr: usize,
     pub(crate) log_config: LogConfig,
-    pub(crate) copying: Copying,
+    pub(crate) copying: ThrottleConfig,
 }
 
 impl Partition {
     /// Applies a role and configuration after all work that is already queued for the log.
-    pub(crate) async fn apply(&self, standing: Standing) -> Result<(), DiskBusy> {
+    pub(crate) async fn apply(&self, role_assignment: RoleAssignment) -> Result<(), DiskBusy> {
         let partition = self.this();
-        self.strand.run(move || partition.take_standing(&standing)).await
+        self.strand
+            .run(move || partition.apply_assignment(&role_assignment))
+            .await
     }
 
     /// Applies the assignment. Runs on the strand.
-    fn take_standing(&self, standing: &Standing) {
-        if *self.log.load().config() != standing.log_config {
-            self.log.load().set_config(standing.log_config.clone());
+    fn apply_assignment(&self, role_assignment: &RoleAssignment) {
+        if *self.log.load().config() != role_assignment.log_config {
+            self.log.load().set_config(role_assignment.log_config.clone());
         }
-        let mut after = After::default();
+        let mut after = DeferredActions::default();
         let (transition, regrouped) = {
             let mut core = self.core.lock();
             let assignment = Assignment {
-                registration: &standing.registration,
-                my_epoch: standing.my_epoch,
+                registration: &role_assignment.registration,
+                my_epoch: role_assignment.my_epoch,
                 // The broker may have resigned its leaderships while this job was queued.
-                may_lead: standing.lease == self.shared.lease(),
-                min_isr: standing.min_isr,
+                may_lead: role_assignment.lease == self.shared.lease(),
+                min_isr: role_assignment.min_isr,
             };
-            core.copying = standing.copying.clone();
+            core.copying = role_assignment.copying.clone();
             core.refresh(&self.log.load(), &mut after);
             let was_in_sync = core.state.is_in_sync_follower();
             let mut transition = Transition::Stale;
@@ -58,7 +60,7 @@ impl Partition {
                 effects
             });
             if let Transition::BecameFollower { .. } = transition {
-                core.abandon_producers(RoleError::NotLeader, &mut after);
+                core.fail_pending_requests(RoleError::NotLeader, &mut after);
             }
             if let Transition::BecameLeader { .. } | Transition::BecameFollower { .. } = transition {
                 after.moved = true;
@@ -73,17 +75,17 @@ impl Partition {
             Transition::BecameLeader { epoch, start } => {
                 log_change!(self, Leads, %epoch, %start, "leading");
                 self.log.load().assign_epoch_start(epoch, start);
-                self.tell_followers();
+                self.notify_fetcher();
             }
             Transition::BecameFollower { leader, epoch } => {
                 log_change!(self, Follows, ?leader, %epoch, "following");
                 self.forget_empty_epochs();
-                self.tell_followers();
+                self.notify_fetcher();
             }
-            Transition::Updated if regrouped => self.tell_followers(),
+            Transition::Updated if regrouped => self.notify_fetcher(),
             Transition::Updated | Transition::Stale | Transition::Failed => {}
         }
-        self.carry_out(after);
+        self.run_deferred(after);
     }
 
     /// Removes the epochs in which this replica led without appending. A leader that never saw such an epoch may still
@@ -96,7 +98,7 @@ impl Partition {
     }
 
     /// Tells the fetcher which leader to follow now.
-    fn tell_followers(&self) {
+    fn notify_fetcher(&self) {
         if let Some(followers) = self.shared.followers() {
             followers.update(self.tp, self.following());
         }
@@ -104,16 +106,16 @@ impl Partition {
 
     /// Resigns the leadership immediately. Appends in progress will not be acknowledged.
     pub(crate) fn resign(&self) {
-        let mut after = After::default();
+        let mut after = DeferredActions::default();
         {
             let mut core = self.core.lock();
             if !core.state.resign() {
                 return;
             }
-            core.abandon_producers(RoleError::NotLeader, &mut after);
+            core.fail_pending_requests(RoleError::NotLeader, &mut after);
             after.high_watermark_moved = true;
         }
-        self.carry_out(after);
+        self.run_deferred(after);
     }
 
     /// Whether the replica was the leader until this broker resigned.
@@ -129,7 +131,7 @@ impl Partition {
     /// Switches to a log with the same contents in another directory. The caller must have paused the replica with
     /// `hold`.
     pub(crate) fn take_log(&self, log: Arc<Log>) {
-        let mut after = After::default();
+        let mut after = DeferredActions::default();
         {
             let mut core = self.core.lock();
             debug_assert_eq!(core.end, log.log_end_offset(), "the logs hold the same");
@@ -141,7 +143,7 @@ impl Partition {
             core.durable_moved(&self.log.load(), &mut after);
             core.event(self, &mut after, PartitionState::on_log_progress);
         }
-        self.carry_out(after);
+        self.run_deferred(after);
     }
 
     /// Whether the replica has not been given a role yet.
@@ -152,14 +154,14 @@ impl Partition {
     /// Takes the replica offline because its storage is unreliable. It serves neither clients nor other replicas until
     /// it is recreated.
     pub(crate) fn storage_failed(&self) {
-        let mut after = After::default();
+        let mut after = DeferredActions::default();
         {
             let mut core = self.core.lock();
             if matches!(core.state.role(), Role::Failed) {
                 return;
             }
             core.state.fail();
-            core.abandon_producers(RoleError::Failed, &mut after);
+            core.fail_pending_requests(RoleError::Failed, &mut after);
             after.high_watermark_moved = true;
         }
         self.shared.failed.lock().insert(self.tp);
@@ -167,7 +169,7 @@ impl Partition {
         if let Some(followers) = self.shared.followers() {
             followers.update(self.tp, None);
         }
-        self.carry_out(after);
+        self.run_deferred(after);
         self.shared.failures.send_modify(|count| *count += 1);
     }
 
@@ -181,20 +183,20 @@ impl Partition {
     /// Stops the replica before it is deleted. It serves no more requests, and the work still queued for its log is
     /// rejected. Resolves when the log is no longer in use.
     pub(crate) async fn retire(&self) -> Result<(), DiskBusy> {
-        let mut after = After::default();
+        let mut after = DeferredActions::default();
         {
             let mut core = self.core.lock();
             core.event(self, &mut after, |state, _| {
                 state.retire();
                 Effects::default()
             });
-            core.abandon_producers(RoleError::NotLeader, &mut after);
+            core.fail_pending_requests(RoleError::NotLeader, &mut after);
             after.high_watermark_moved = true;
         }
         if let Some(followers) = self.shared.followers() {
             followers.update(self.tp, None);
         }
-        self.carry_out(after);
+        self.run_deferred(after);
         self.strand.run(|| ()).await
     }
 

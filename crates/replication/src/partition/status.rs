@@ -2,7 +2,7 @@
 
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicName, TopicPartition};
 
-use super::{Core, Partition};
+use super::{Partition, PartitionCore};
 use crate::Role;
 
 /// A consistent snapshot of a replica's offsets.
@@ -70,7 +70,7 @@ pub(crate) struct ReplicaCounts {
     pub(crate) offline: usize,
 }
 
-impl Core {
+impl PartitionCore {
     fn count_in(&self, counts: &mut ReplicaCounts) {
         counts.offline += usize::from(matches!(self.state.role(), Role::Failed));
         let Ok(leader) = self.state.leader() else {

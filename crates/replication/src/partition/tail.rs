@@ -42,14 +42,14 @@ impl TailBudget {
 
 /// The batches of one append.
 #[derive(Clone, Debug)]
-pub(super) struct Piece {
+pub(super) struct TailEntry {
     base: Offset,
     next: Offset,
     batches: usize,
     bytes: Bytes,
 }
 
-impl Piece {
+impl TailEntry {
     /// Copies the batches that were appended at `base..next` in `epoch`, and sets the offsets and the epoch that the
     /// log assigned. Returns `None` if the batches do not fill that range exactly.
     pub(super) fn placed(bytes: &[u8], base: Offset, next: Offset, epoch: LeaderEpoch) -> Option<Self> {
@@ -78,13 +78,13 @@ impl Piece {
 
 /// The batches that a lookup in the tail cache found.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct TailHit {
     /// The offset after the last batch.
     pub(super) next: Offset,
     pieces: Vec<Bytes>,
 }
 
-impl Found {
+impl TailHit {
     /// Returns the concatenated batches. The batches of a single append are not copied.
     pub(super) fn into_bytes(mut self) -> Bytes {
         match self.pieces.pop() {
@@ -100,14 +100,14 @@ impl Found {
 
 /// A cache of one partition's newest batches, oldest first.
 #[derive(Debug)]
-pub(super) struct Tail {
-    pieces: VecDeque<Piece>,
+pub(super) struct TailCache {
+    pieces: VecDeque<TailEntry>,
     /// The bytes that the entries have reserved from the budget.
     taken: usize,
     budget: Arc<TailBudget>,
 }
 
-impl Tail {
+impl TailCache {
     pub(super) fn new(budget: &Arc<TailBudget>) -> Self {
         Self {
             pieces: VecDeque::new(),
@@ -118,7 +118,7 @@ impl Tail {
 
     /// Caches newly appended batches, and evicts older entries to make space. Batches that do not fit are not cached,
     /// and followers read them from the log.
-    pub(super) fn push(&mut self, piece: Piece) {
+    pub(super) fn push(&mut self, piece: TailEntry) {
         let cost = piece.cost();
         if self.pieces.back().is_some_and(|last| last.next != piece.base) {
             self.clear();
@@ -154,9 +154,9 @@ impl Tail {
 
     /// Returns whole appends that start exactly at `from`, up to `max_bytes`. A first append of one batch is returned
     /// even if it is larger.
-    pub(super) fn find(&self, from: Offset, max_bytes: usize) -> Option<Found> {
+    pub(super) fn find(&self, from: Offset, max_bytes: usize) -> Option<TailHit> {
         let at = self.pieces.binary_search_by_key(&from, |piece| piece.base).ok()?;
-        let mut found = Found {
+        let mut found = TailHit {
             next: from,
             pieces: Vec::new(),
         };
@@ -184,7 +184,7 @@ impl Tail {
     }
 }
 
-impl Drop for Tail {
+impl Drop for TailCache {
     fn drop(&mut self) {
         self.clear();
     }
@@ -199,14 +199,14 @@ mod tests {
     const EPOCH: LeaderEpoch = LeaderEpoch(7);
 
     /// Two batches of one append: three records.
-    fn piece(base: i64, value: &[u8]) -> Piece {
+    fn piece(base: i64, value: &[u8]) -> TailEntry {
         let mut bytes = BatchBuilder::default().build_records(&[(None, Some(value)), (None, None)]);
         bytes.extend_from_slice(&BatchBuilder::default().build_records(&[(None, Some(value))]));
-        Piece::placed(&bytes, Offset(base), Offset(base + 3), EPOCH).expect("three offsets")
+        TailEntry::placed(&bytes, Offset(base), Offset(base + 3), EPOCH).expect("three offsets")
     }
 
-    fn tail() -> Tail {
-        Tail::new(&Arc::default())
+    fn tail() -> TailCache {
+        TailCache::new(&Arc::default())
     }
 
     #[test]
@@ -218,7 +218,7 @@ mod tests {
         let offsets: Vec<_> = headers.iter().map(|h| (h.base_offset, h.last_offset())).collect();
         assert_eq!(offsets, [(Offset(40), Offset(41)), (Offset(42), Offset(42))]);
         assert!(headers.iter().all(|header| header.leader_epoch == EPOCH));
-        let other = Piece::placed(&bytes, Offset(40), Offset(44), EPOCH);
+        let other = TailEntry::placed(&bytes, Offset(40), Offset(44), EPOCH);
         assert!(other.is_none(), "not the offsets that were appended");
     }
 
@@ -250,7 +250,7 @@ mod tests {
     fn a_batch_larger_than_asked_for_is_found() {
         let mut tail = tail();
         let bytes = BatchBuilder::default().build_records(&[(None, Some(b"v"))]);
-        tail.push(Piece::placed(&bytes, Offset(5), Offset(6), EPOCH).expect("one offset"));
+        tail.push(TailEntry::placed(&bytes, Offset(5), Offset(6), EPOCH).expect("one offset"));
         let found = tail.find(Offset(5), 1).expect("it is there");
         assert_eq!((found.next, found.into_bytes().len()), (Offset(6), bytes.len()));
     }
@@ -275,7 +275,7 @@ mod tests {
     fn room_is_bounded_and_given_back() {
         let budget = Arc::new(TailBudget::default());
         let large = vec![0; 700 << 10];
-        let mut tails: Vec<_> = (0..5).map(|_| Tail::new(&budget)).collect();
+        let mut tails: Vec<_> = (0..5).map(|_| TailCache::new(&budget)).collect();
         for tail in &mut tails {
             for i in 0..10 {
                 tail.push(piece(3 * i, &large));

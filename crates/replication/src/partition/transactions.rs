@@ -7,7 +7,7 @@ use protocol::{
 use storage::{Joining, OpenTransaction, Origin, ProducerEntry};
 
 use super::{Acks, AppendTicket, Partition, ProduceAppend};
-use crate::{AppendRefused, RoleError};
+use crate::{PartitionAppendError, RoleError};
 
 /// A coordinator's request to write a commit or abort marker.
 #[derive(Clone, Copy, Debug)]
@@ -34,18 +34,18 @@ impl Partition {
         producer_id: ProducerId,
         epoch: ProducerEpoch,
         version: TransactionVersion,
-    ) -> Result<Joining, AppendRefused> {
+    ) -> Result<Joining, PartitionAppendError> {
         let core = self.core.lock();
         let leader_epoch = core.state.check_append(None)?;
         let log = self.log.load();
         log.join_transaction(producer_id, epoch, version, leader_epoch)
-            .map_err(|_older_epoch| AppendRefused::InvalidProducerEpoch)
+            .map_err(|_older_epoch| PartitionAppendError::InvalidProducerEpoch)
     }
 
     /// Queues the marker that ends a transaction in this partition. The ticket resolves when the marker is committed.
     /// Writing the same marker again is allowed.
     ///
-    /// [`AppendRefused::CoordinatorFenced`] and [`AppendRefused::InvalidProducerEpoch`] mean that the coordinator no
+    /// [`PartitionAppendError::CoordinatorFenced`] and [`PartitionAppendError::InvalidProducerEpoch`] mean that the coordinator no
     /// longer owns the transaction. All other errors can be retried on the current leader.
     pub fn end_transaction(&self, end: EndTransaction) -> AppendTicket {
         let marker = end

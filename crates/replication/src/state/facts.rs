@@ -24,7 +24,7 @@ pub trait EpochLookup {
 }
 
 /// Lookup of broker registrations in the latest metadata.
-pub trait Brokers {
+pub trait BrokerLookup {
     /// The epoch of the broker's current registration.
     fn epoch(&self, broker: BrokerId) -> Option<BrokerEpoch>;
 
@@ -35,7 +35,7 @@ pub trait Brokers {
     fn is_live(&self, broker: BrokerId) -> bool;
 }
 
-impl Brokers for ClusterImage {
+impl BrokerLookup for ClusterImage {
     fn epoch(&self, broker: BrokerId) -> Option<BrokerEpoch> {
         self.brokers.get(&broker).map(|registration| registration.epoch)
     }
@@ -55,16 +55,16 @@ impl Brokers for ClusterImage {
 
 /// The log offsets, broker registrations and time at the moment of an event.
 #[derive(Clone, Copy)]
-pub struct Facts<'a> {
+pub struct EventContext<'a> {
     /// The replica's own log.
     pub log: LogView,
     /// The broker registrations.
-    pub brokers: &'a dyn Brokers,
+    pub brokers: &'a dyn BrokerLookup,
     /// The current time.
     pub now: Now,
 }
 
-impl std::fmt::Debug for Facts<'_> {
+impl std::fmt::Debug for EventContext<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Facts")
             .field("log", &self.log)

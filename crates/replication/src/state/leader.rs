@@ -9,13 +9,13 @@ use storage::CompactionProgress;
 
 use super::{
     Assignment,
-    facts::{EpochLookup, Facts},
+    facts::{EpochLookup, EventContext},
     isr::{IsrState, Proposal},
     progress::FollowerProgress,
 };
 use crate::{
-    AlterIsr, AlteredPartition, FetchVerdict, FollowerCondition, FollowerFetch, IsrError, Now, Position,
-    error::{FetchRefused, RoleError},
+    AlterIsr, AlteredPartition, FetchVerdict, FollowerFetch, FollowerStatus, IsrError, LogPosition, Now,
+    error::{FollowerFetchError, RoleError},
 };
 
 /// The state of one leadership, from the registration that grants it until one with a higher leader epoch.
@@ -41,7 +41,7 @@ impl LeaderState {
         me: BrokerId,
         lag_max: Duration,
         assignment: &Assignment<'_>,
-        facts: &Facts<'_>,
+        facts: &EventContext<'_>,
     ) -> Self {
         let registration = assignment.registration;
         let mut leader = Self {
@@ -63,7 +63,7 @@ impl LeaderState {
     }
 
     /// Applies a newer registration or newer configuration within the same leader epoch.
-    pub(super) fn update(&mut self, assignment: &Assignment<'_>, facts: &Facts<'_>) {
+    pub(super) fn update(&mut self, assignment: &Assignment<'_>, facts: &EventContext<'_>) {
         self.my_epoch = assignment.my_epoch;
         self.min_isr = assignment.min_isr;
         let registration = assignment.registration;
@@ -71,11 +71,11 @@ impl LeaderState {
             self.partition_epoch = registration.partition_epoch;
             self.isr = IsrState::committed_set(&registration.isr);
             self.set_replicas(registration, facts);
-            self.excuse_members(facts.now);
+            self.reset_member_lag(facts.now);
         }
     }
 
-    fn set_replicas(&mut self, registration: &PartitionRegistration, facts: &Facts<'_>) {
+    fn set_replicas(&mut self, registration: &PartitionRegistration, facts: &EventContext<'_>) {
         self.replicas.clone_from(&registration.replicas);
         self.elr.clone_from(&registration.elr);
         let me = self.me;
@@ -85,15 +85,15 @@ impl LeaderState {
             let in_sync = registration.isr.contains(&id);
             self.followers
                 .entry(id)
-                .or_insert_with(|| FollowerProgress::unheard(in_sync, facts.log.end, facts.now));
+                .or_insert_with(|| FollowerProgress::before_first_fetch(in_sync, facts.log.end, facts.now));
         }
     }
 
     /// Restarts the lag timer of lagging ISR members, so that a new member gets the full `replica.lag.time.max.ms`.
-    fn excuse_members(&mut self, now: Now) {
+    fn reset_member_lag(&mut self, now: Now) {
         for (id, progress) in &mut self.followers {
             if self.isr.committed().contains(id) && !progress.keeps_up(now, self.lag_max) {
-                progress.excuse(now);
+                progress.reset_lag(now);
             }
         }
     }
@@ -101,7 +101,7 @@ impl LeaderState {
     /// Returns the highest offset that is durable on every member of the maximal ISR. Returns `None` if the high
     /// watermark must not advance: the ISR is below `min.insync.replicas` (KIP-966), or a member has not yet
     /// acknowledged in this leader epoch under its current broker epoch (KIP-320).
-    pub(super) fn committable(&self, facts: &Facts<'_>) -> Option<Offset> {
+    pub(super) fn committable(&self, facts: &EventContext<'_>) -> Option<Offset> {
         if self.is_under_min_isr() {
             return None;
         }
@@ -128,23 +128,23 @@ impl LeaderState {
         fetch: &FollowerFetch,
         removed_below: Offset,
         epochs: &dyn EpochLookup,
-        facts: &Facts<'_>,
-    ) -> Result<FetchVerdict, FetchRefused> {
+        facts: &EventContext<'_>,
+    ) -> Result<FetchVerdict, FollowerFetchError> {
         self.check_epoch(Some(fetch.leader_epoch))?;
         let is_in_isr = self.isr.maximal().any(|id| id == from);
         let is_electable = is_in_isr || self.elr.contains(&from);
         let Some(progress) = self.followers.get_mut(&from) else {
-            return Err(FetchRefused::NotReplica(from));
+            return Err(FollowerFetchError::NotReplica(from));
         };
         let current = progress.broker_epoch().max(facts.brokers.epoch(from));
         if let Some(current) = current.filter(|&current| broker_epoch < current) {
-            return Err(FetchRefused::StaleBrokerEpoch {
+            return Err(FollowerFetchError::StaleBrokerEpoch {
                 asked: broker_epoch,
                 current,
             });
         }
         let position = fetch.position;
-        let out_of_range = FetchRefused::OutOfRange {
+        let out_of_range = FollowerFetchError::OutOfRange {
             log_end: position.log_end,
             log_start: facts.log.start,
         };
@@ -193,7 +193,7 @@ impl LeaderState {
         }
         if !is_in_isr && position.log_start > facts.log.start && progress.can_leave_elr() {
             // Any follower outside the ELR was reset above.
-            return Err(FetchRefused::IncompleteLog);
+            return Err(FollowerFetchError::IncompleteLog);
         }
         progress.acknowledged(broker_epoch, position, facts.log.end, facts.now);
         Ok(FetchVerdict::Continue {
@@ -207,7 +207,7 @@ impl LeaderState {
         &mut self,
         from: BrokerId,
         high_watermark: Offset,
-        facts: &Facts<'_>,
+        facts: &EventContext<'_>,
     ) -> Option<AlterIsr> {
         if self.isr.is_pending() || self.isr.committed().contains(&from) {
             return None;
@@ -226,7 +226,7 @@ impl LeaderState {
         if !joins {
             return None;
         }
-        progress.excuse(facts.now);
+        progress.reset_lag(facts.now);
         let isr = self.isr.committed().to_vec();
         let wanted = isr.iter().copied().chain([from]).collect();
         let change = self.change(wanted, facts);
@@ -239,14 +239,14 @@ impl LeaderState {
     }
 
     /// Retries a pending proposal, or proposes to remove lagging followers from the ISR.
-    pub(super) fn tick(&mut self, facts: &Facts<'_>) -> Option<AlterIsr> {
+    pub(super) fn tick(&mut self, facts: &EventContext<'_>) -> Option<AlterIsr> {
         let asleep = facts.now.since(self.last_tick);
         self.last_tick = facts.now;
         if asleep >= self.lag_max {
             // This process was paused, so the followers are not to blame for the missing fetches.
             for progress in self.followers.values_mut() {
                 if progress.keeps_up(facts.now, self.lag_max.saturating_add(asleep)) {
-                    progress.excuse(facts.now);
+                    progress.reset_lag(facts.now);
                 }
             }
         }
@@ -258,13 +258,13 @@ impl LeaderState {
 
     /// Handles a follower's status report. A follower that cannot accept records is removed from the ISR if enough
     /// other members remain.
-    pub(super) fn hear_condition(
+    pub(super) fn on_status(
         &mut self,
         from: BrokerId,
-        condition: FollowerCondition,
-        facts: &Facts<'_>,
+        condition: FollowerStatus,
+        facts: &EventContext<'_>,
     ) -> Option<AlterIsr> {
-        self.followers.get_mut(&from)?.hear_condition(condition);
+        self.followers.get_mut(&from)?.on_status(condition);
         if !condition.lacks_room || self.isr.is_pending() {
             return None;
         }
@@ -273,7 +273,7 @@ impl LeaderState {
 
     /// Returns the members to remove from the ISR: all that lag, and as many without disk space as
     /// `min.insync.replicas` can spare.
-    fn leaving(&self, facts: &Facts<'_>) -> Vec<BrokerId> {
+    fn leaving(&self, facts: &EventContext<'_>) -> Vec<BrokerId> {
         let followers = self.isr.committed().iter().copied().filter(|id| *id != self.me);
         let (mut leaving, staying): (Vec<_>, Vec<_>) = followers.partition(|id| {
             self.followers
@@ -287,7 +287,7 @@ impl LeaderState {
         leaving
     }
 
-    fn propose_shrink(&mut self, facts: &Facts<'_>) -> Option<AlterIsr> {
+    fn propose_shrink(&mut self, facts: &EventContext<'_>) -> Option<AlterIsr> {
         let leaving = self.leaving(facts);
         if leaving.is_empty() {
             return None;
@@ -303,7 +303,7 @@ impl LeaderState {
         Some(change)
     }
 
-    fn change(&self, mut members: Vec<BrokerId>, facts: &Facts<'_>) -> AlterIsr {
+    fn change(&self, mut members: Vec<BrokerId>, facts: &EventContext<'_>) -> AlterIsr {
         members.sort_unstable();
         let epoch_of = |id: BrokerId| {
             if id == self.me {
@@ -330,7 +330,7 @@ impl LeaderState {
         &mut self,
         change: &AlterIsr,
         outcome: Result<AlteredPartition, IsrError>,
-        facts: &Facts<'_>,
+        facts: &EventContext<'_>,
     ) {
         match outcome {
             Ok(record) => {
@@ -344,7 +344,7 @@ impl LeaderState {
                 } else if ours && record.partition_epoch == self.partition_epoch && self.isr.awaits(change) {
                     // Nothing had to change, so there is no record to wait for.
                     self.isr = IsrState::committed_set(&record.isr);
-                    self.excuse_members(facts.now);
+                    self.reset_member_lag(facts.now);
                 }
             }
             Err(error) => {
@@ -407,12 +407,12 @@ impl LeaderState {
     }
 
     /// See [`super::PartitionState::low_watermark`].
-    pub(super) fn low_watermark(&self, facts: &Facts<'_>) -> Offset {
+    pub(super) fn low_watermark(&self, facts: &EventContext<'_>) -> Offset {
         let live = self
             .followers
             .iter()
             .filter(|(id, _)| facts.brokers.is_live(**id));
-        live.filter_map(|(_, progress)| progress.told_log_start())
+        live.filter_map(|(_, progress)| progress.reported_log_start())
             .fold(facts.log.start, Offset::min)
     }
 
@@ -443,7 +443,7 @@ impl LeaderState {
 ///
 /// The lookup then says that the epoch ends at the log start, wherever it really ended. The follower may have records of
 /// it that were never committed, and would serve them if it were elected before it has followed the log start.
-fn cannot_be_compared(position: Position, log_start: Offset, epochs: &dyn EpochLookup) -> bool {
+fn cannot_be_compared(position: LogPosition, log_start: Offset, epochs: &dyn EpochLookup) -> bool {
     let Some(last_epoch) = position.last_epoch.filter(|_| position.log_end == log_start) else {
         return false;
     };
@@ -458,6 +458,6 @@ fn cannot_be_compared(position: Position, log_start: Offset, epochs: &dyn EpochL
 ///
 /// A replica that was assigned all along has compacted past `removed_below`, so its log ends later. One that ends
 /// earlier is a stale copy, or was being rebuilt from another leader, which had compacted less than this one.
-fn ends_in_removed_range(position: Position, log_start: Offset, removed_below: Offset) -> bool {
+fn ends_in_removed_range(position: LogPosition, log_start: Offset, removed_below: Offset) -> bool {
     log_start < position.log_end && position.log_end < removed_below
 }

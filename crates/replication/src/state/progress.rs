@@ -5,11 +5,11 @@ use std::time::Duration;
 use protocol::{BrokerEpoch, Offset};
 use storage::CompactionProgress;
 
-use crate::{FollowerCondition, Now, Position};
+use crate::{FollowerStatus, LogPosition, Now};
 
 /// The leader's log end offset at a point in time. Once the follower has reached `end`, it counts as caught up at `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Mark {
+struct CatchUpMark {
     at: Now,
     end: Offset,
 }
@@ -26,16 +26,16 @@ pub struct FollowerProgress {
     durable: Option<Offset>,
     log_end: Option<Offset>,
     log_start: Option<Offset>,
-    condition: Option<FollowerCondition>,
+    condition: Option<FollowerStatus>,
     compaction: CompactionProgress,
-    mark: Mark,
+    mark: CatchUpMark,
     caught_up_at: Option<Now>,
 }
 
 impl FollowerProgress {
     /// Creates the progress of a follower that has not fetched yet, while the leader's log ends at `end`. An ISR member
     /// counts as caught up at `now`.
-    pub(super) fn unheard(in_sync: bool, end: Offset, now: Now) -> Self {
+    pub(super) fn before_first_fetch(in_sync: bool, end: Offset, now: Now) -> Self {
         Self {
             broker_epoch: None,
             durable: None,
@@ -43,7 +43,7 @@ impl FollowerProgress {
             log_start: None,
             condition: None,
             compaction: CompactionProgress::default(),
-            mark: Mark { at: now, end },
+            mark: CatchUpMark { at: now, end },
             caught_up_at: in_sync.then_some(now),
         }
     }
@@ -52,7 +52,7 @@ impl FollowerProgress {
     pub(super) fn acknowledged(
         &mut self,
         broker_epoch: BrokerEpoch,
-        position: Position,
+        position: LogPosition,
         leader_end: Offset,
         now: Now,
     ) {
@@ -60,7 +60,7 @@ impl FollowerProgress {
         if self.broker_epoch != Some(broker_epoch) {
             let in_sync = self.broker_epoch.is_none() && self.caught_up_at.is_some();
             let (caught_up_at, condition, compaction) = (self.caught_up_at, self.condition, self.compaction);
-            *self = Self::unheard(in_sync, leader_end, now);
+            *self = Self::before_first_fetch(in_sync, leader_end, now);
             // Keep these reports, which arrived just before the first fetch.
             self.condition = condition;
             self.compaction = compaction;
@@ -71,7 +71,7 @@ impl FollowerProgress {
         self.durable = Some(durable);
         self.log_end = Some(position.log_end);
         self.log_start = Some(position.log_start);
-        let here = Mark {
+        let here = CatchUpMark {
             at: now,
             end: leader_end,
         };
@@ -84,7 +84,7 @@ impl FollowerProgress {
         }
     }
 
-    pub(super) fn hear_condition(&mut self, condition: FollowerCondition) {
+    pub(super) fn on_status(&mut self, condition: FollowerStatus) {
         self.condition = Some(condition);
     }
 
@@ -102,13 +102,13 @@ impl FollowerProgress {
         self.condition.is_some_and(|condition| condition.lacks_room)
     }
 
-    /// See [`FollowerCondition::can_leave_elr`].
+    /// See [`FollowerStatus::can_leave_elr`].
     pub(super) fn can_leave_elr(&self) -> bool {
         self.condition.is_none_or(|condition| condition.can_leave_elr)
     }
 
     /// Returns the follower's last known log start offset, or `None` if its release does not report changes of it.
-    pub(super) fn told_log_start(&self) -> Option<Offset> {
+    pub(super) fn reported_log_start(&self) -> Option<Offset> {
         match self.condition {
             Some(condition) if !condition.tells_log_start => None,
             _ => Some(self.log_start.unwrap_or(Offset::ZERO)),
@@ -116,7 +116,7 @@ impl FollowerProgress {
     }
 
     /// Counts the follower as caught up now, because it is joining the ISR or the leader itself was paused.
-    pub(super) fn excuse(&mut self, now: Now) {
+    pub(super) fn reset_lag(&mut self, now: Now) {
         self.caught_up_at = self.caught_up_at.max(Some(now));
     }
 

@@ -6,11 +6,15 @@
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{CompactionProgress, RemovalBounds};
 
-use super::{Effects, Facts, LogView, PartitionState, Role};
+use super::{Effects, EventContext, LogView, PartitionState, Role};
 
 impl PartitionState {
     /// This replica's cleaner has made progress, or its log was replaced by a copy that is less compacted.
-    pub fn on_compaction_progress(&mut self, progress: CompactionProgress, facts: &Facts<'_>) -> Effects {
+    pub fn on_compaction_progress(
+        &mut self,
+        progress: CompactionProgress,
+        facts: &EventContext<'_>,
+    ) -> Effects {
         self.compaction = capped(progress, facts.log.end);
         self.on_log_progress(facts)
     }
@@ -22,7 +26,7 @@ impl PartitionState {
         from: BrokerId,
         leader_epoch: LeaderEpoch,
         progress: CompactionProgress,
-        facts: &Facts<'_>,
+        facts: &EventContext<'_>,
     ) -> Effects {
         if let Ok(leader) = self.leader_mut()
             && leader.epoch() == leader_epoch

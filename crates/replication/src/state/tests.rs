@@ -14,10 +14,12 @@ use std::time::Duration;
 use metadata::PartitionRegistration;
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionEpoch};
 
-use super::{Assignment, Brokers, Effects, EpochLookup, Facts, LogView, PartitionState, Transition};
+use super::{
+    Assignment, BrokerLookup, Effects, EpochLookup, EventContext, LogView, PartitionState, Transition,
+};
 use crate::{
-    AlterIsr, AlteredPartition, FetchRefused, FetchVerdict, FollowerCondition, FollowerFetch, IsrError, Now,
-    Position,
+    AlterIsr, AlteredPartition, FetchVerdict, FollowerFetch, FollowerFetchError, FollowerStatus, IsrError,
+    LogPosition, Now,
 };
 
 const ME: BrokerId = BrokerId(1);
@@ -41,7 +43,7 @@ fn epoch_of(broker: BrokerId) -> BrokerEpoch {
     BrokerEpoch(i64::from(broker.0) * 10)
 }
 
-impl Brokers for Cluster {
+impl BrokerLookup for Cluster {
     fn epoch(&self, broker: BrokerId) -> Option<BrokerEpoch> {
         Some(
             self.epochs
@@ -147,7 +149,7 @@ impl Replica {
             may_lead,
             min_isr,
         };
-        let facts = Facts {
+        let facts = EventContext {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -158,7 +160,7 @@ impl Replica {
     fn appended(&mut self, end: i64, durable: i64) -> Effects {
         self.log = log(end, durable);
         self.epochs = Epochs(vec![(4, self.state.leader().unwrap().start().0), (5, end)]);
-        let facts = Facts {
+        let facts = EventContext {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -174,15 +176,15 @@ impl Replica {
         last_epoch: Option<i32>,
         end: i64,
         durable: i64,
-    ) -> Result<(FetchVerdict, Effects), FetchRefused> {
-        let facts = Facts {
+    ) -> Result<(FetchVerdict, Effects), FollowerFetchError> {
+        let facts = EventContext {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
         };
         let fetch = FollowerFetch {
             leader_epoch: LeaderEpoch(leader_epoch),
-            position: Position {
+            position: LogPosition {
                 last_epoch: last_epoch.map(LeaderEpoch),
                 log_end: Offset(end),
                 durable: Offset(durable),
@@ -203,17 +205,17 @@ impl Replica {
         from: BrokerId,
         start: i64,
         end: i64,
-    ) -> Result<(FetchVerdict, Effects), FetchRefused> {
+    ) -> Result<(FetchVerdict, Effects), FollowerFetchError> {
         let fetch = FollowerFetch {
             leader_epoch: LeaderEpoch(5),
-            position: Position {
+            position: LogPosition {
                 last_epoch: (start < end).then_some(LeaderEpoch(4)),
                 log_end: Offset(end),
                 durable: Offset(end),
                 log_start: Offset(start),
             },
         };
-        let facts = Facts {
+        let facts = EventContext {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -238,12 +240,12 @@ impl Replica {
 
     /// Reports whether a follower's disk is full, in this leader epoch.
     fn condition(&mut self, from: BrokerId, lacks_room: bool) -> Effects {
-        let facts = Facts {
+        let facts = EventContext {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
         };
-        let condition = FollowerCondition {
+        let condition = FollowerStatus {
             lacks_room,
             tells_log_start: true,
             can_leave_elr: true,
@@ -253,7 +255,7 @@ impl Replica {
     }
 
     fn tick(&mut self) -> Effects {
-        let facts = Facts {
+        let facts = EventContext {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -262,7 +264,7 @@ impl Replica {
     }
 
     fn decide(&mut self, change: &AlterIsr, outcome: Result<AlteredPartition, IsrError>) -> Effects {
-        let facts = Facts {
+        let facts = EventContext {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,

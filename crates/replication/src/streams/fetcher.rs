@@ -9,12 +9,12 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::follower_stream::{LaneCommand, LaneContext, LaneTask, Move, Serial};
+use super::follower_stream::{AssignmentSerial, LaneChange, LaneCommand, LaneContext, LaneTask};
 use super::link::Link;
 use super::lost_leaders::LostLeaders;
 use super::ports::{FollowerPartitions, LocalBroker};
 use super::stream_state::Lane;
-use crate::exchange::{Followers, Following};
+use crate::exchange::{FollowerSnapshot, ReplicaFetcher};
 
 /// The follower side of replication. It keeps one connection to each leader, with one stream for in-sync replicas and
 /// one for replicas that are catching up. Dropping it closes all streams.
@@ -34,14 +34,14 @@ struct Shared {
     partitions: Arc<dyn FollowerPartitions>,
     runtime: Handle,
     stop: CancellationToken,
-    places: Mutex<Places>,
+    places: Mutex<LaneAssignments>,
     lost: LostLeaders,
 }
 
 #[derive(Default)]
-struct Places {
+struct LaneAssignments {
     leaders: HashMap<BrokerId, Lanes>,
-    partitions: HashMap<TopicPartition, Place>,
+    partitions: HashMap<TopicPartition, LaneAssignment>,
     serial: u64,
 }
 
@@ -53,18 +53,18 @@ struct Lanes {
 }
 
 #[derive(Clone, Copy)]
-struct Place {
+struct LaneAssignment {
     leader: BrokerId,
     leader_epoch: LeaderEpoch,
     /// Whether the metadata has the replica in the ISR.
     in_sync: bool,
     lane: Lane,
-    serial: Serial,
+    serial: AssignmentSerial,
 }
 
-impl Place {
-    fn new(following: Following, old: Option<Self>) -> Self {
-        let Following {
+impl LaneAssignment {
+    fn new(following: FollowerSnapshot, old: Option<Self>) -> Self {
+        let FollowerSnapshot {
             leader, leader_epoch, ..
         } = following;
         // A replica that has reached the high watermark moves to the in-sync lane before it joins the ISR.
@@ -79,7 +79,7 @@ impl Place {
             leader_epoch,
             in_sync: following.in_sync,
             lane,
-            serial: Serial(0),
+            serial: AssignmentSerial(0),
         }
     }
 
@@ -121,17 +121,19 @@ impl FetcherManager {
     }
 }
 
-impl Followers for FetcherManager {
-    fn update(&self, partition: TopicPartition, following: Option<Following>) {
+impl ReplicaFetcher for FetcherManager {
+    fn update(&self, partition: TopicPartition, following: Option<FollowerSnapshot>) {
         let shared = &self.shared;
         let mut places = shared.places.lock();
         let old = places.partitions.get(&partition).copied();
-        let new = following.map(|following| Place::new(following, old));
+        let new = following.map(|following| LaneAssignment::new(following, old));
         if let (Some(old), Some(new)) = (old, new)
             && old.same_as(&new)
         {
             let in_sync = new.in_sync;
-            places.partitions.insert(partition, Place { in_sync, ..old });
+            places
+                .partitions
+                .insert(partition, LaneAssignment { in_sync, ..old });
             if let Some(lanes) = places.leaders.get(&old.leader) {
                 lanes.send(old.lane, LaneCommand::SetMoving(partition, new.lane != old.lane));
             }
@@ -151,9 +153,14 @@ impl Followers for FetcherManager {
 }
 
 impl Shared {
-    fn assign(shared: &Arc<Self>, places: &mut Places, partition: TopicPartition, mut place: Place) {
+    fn assign(
+        shared: &Arc<Self>,
+        places: &mut LaneAssignments,
+        partition: TopicPartition,
+        mut place: LaneAssignment,
+    ) {
         places.serial += 1;
-        place.serial = Serial(places.serial);
+        place.serial = AssignmentSerial(places.serial);
         places.partitions.insert(partition, place);
         let lanes = places
             .leaders
@@ -190,7 +197,7 @@ impl Shared {
         }
     }
 
-    fn on_move(weak: &Weak<Self>, moved: Move, from: Lane) {
+    fn on_move(weak: &Weak<Self>, moved: LaneChange, from: Lane) {
         let Some(shared) = weak.upgrade() else {
             return;
         };
@@ -200,7 +207,12 @@ impl Shared {
         if let Some(place) = place.filter(|place| place.serial == moved.serial) {
             let lane = from.other();
             tracing::debug!(partition = %moved.partition, lane = lane.name(), "replica changes its stream");
-            Self::assign(&shared, &mut places, moved.partition, Place { lane, ..place });
+            Self::assign(
+                &shared,
+                &mut places,
+                moved.partition,
+                LaneAssignment { lane, ..place },
+            );
         }
     }
 }

@@ -14,15 +14,15 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+use super::changed_partitions::ChangedPartitions;
 use super::grpc::{self, LeaderMessages};
+use super::in_flight::InFlight;
 use super::link::{LeaderChannel, Link};
-use super::moved::Moved;
 use super::ports::{FollowerPartitions, LocalBroker, Subscription};
-use super::stream_state::{FollowerStream, Lane, StreamMessage, Work};
+use super::stream_state::{FollowerStream, Lane, LogOperation, StreamMessage};
 use super::timer::Timer;
-use super::under_way::UnderWay;
-use super::wire::{News, partition_to_wire};
-use super::{HEARTBEAT, SILENCE};
+use super::wire::{PartitionUpdate, partition_to_wire};
+use super::{HEARTBEAT, IDLE_TIMEOUT};
 use crate::Now;
 
 /// The maximum bytes of batches that a lane holds, plus one batch. Each limit fits in a stream's HTTP/2 window, and
@@ -38,7 +38,7 @@ const QUIET_FAILURES: u32 = 5;
 
 /// A sequence number that distinguishes successive assignments of one partition to a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Serial(pub(super) u64);
+pub(super) struct AssignmentSerial(pub(super) u64);
 
 /// A command to a lane's task. Commands are processed in order.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ pub(super) enum LaneCommand {
     Assign {
         partition: TopicPartition,
         leader_epoch: LeaderEpoch,
-        serial: Serial,
+        serial: AssignmentSerial,
     },
     /// Stop following the partition on this lane.
     Unassign(TopicPartition),
@@ -57,9 +57,9 @@ pub(super) enum LaneCommand {
 
 /// A lane's request to move a partition to the other lane.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Move {
+pub(super) struct LaneChange {
     pub(super) partition: TopicPartition,
-    pub(super) serial: Serial,
+    pub(super) serial: AssignmentSerial,
 }
 
 /// The dependencies of a lane's task.
@@ -69,20 +69,20 @@ pub(super) struct LaneContext {
     pub(super) local: Arc<dyn LocalBroker>,
     pub(super) partitions: Arc<dyn FollowerPartitions>,
     /// Called when a partition must move to the other lane, after this lane has released it.
-    pub(super) on_move: Box<dyn Fn(Move) + Send + Sync>,
+    pub(super) on_move: Box<dyn Fn(LaneChange) + Send + Sync>,
 }
 
 /// The result of a completed log operation.
-enum Done {
+enum CompletedWork {
     Appended {
         partition: TopicPartition,
         generation: StreamGeneration,
         bytes: usize,
         appended: bool,
     },
-    Mended {
+    Repaired {
         partition: TopicPartition,
-        mended: bool,
+        repaired: bool,
     },
 }
 
@@ -95,7 +95,7 @@ struct Connection {
 }
 
 /// The connection state of a lane's stream.
-enum Stream {
+enum StreamState {
     /// There is nothing to follow.
     Idle,
     Down {
@@ -108,8 +108,8 @@ enum Stream {
 /// An event that wakes the lane's task.
 enum Event {
     Command(LaneCommand),
-    Done(Done),
-    Moved,
+    CompletedWork(CompletedWork),
+    ChangedPartitions,
     Timer,
     Opened(Result<Box<Connection>, Status>),
     Message(Result<Option<LeaderMessage>, Status>),
@@ -120,11 +120,11 @@ enum Event {
 pub(super) struct LaneTask {
     context: LaneContext,
     state: FollowerStream,
-    stream: Stream,
+    stream: StreamState,
     began: Instant,
-    moved: Arc<Moved>,
-    assigned: HashMap<TopicPartition, (Serial, Option<Subscription>)>,
-    under_way: UnderWay<Done>,
+    moved: Arc<ChangedPartitions>,
+    assigned: HashMap<TopicPartition, (AssignmentSerial, Option<Subscription>)>,
+    in_flight: InFlight<CompletedWork>,
     failures: u32,
     /// Whether the outbound channel is full.
     full: bool,
@@ -140,11 +140,11 @@ impl LaneTask {
         Self {
             state: FollowerStream::new(context.link.leader(), context.lane, window, Now(0)),
             context,
-            stream: Stream::Idle,
+            stream: StreamState::Idle,
             began,
             moved: Arc::default(),
             assigned: HashMap::new(),
-            under_way: UnderWay::new(),
+            in_flight: InFlight::new(),
             failures: 0,
             full: false,
         }
@@ -160,16 +160,16 @@ impl LaneTask {
         let mut stopped = std::pin::pin!(stop.cancelled());
         loop {
             self.advance();
-            let can_speak = matches!(self.stream, Stream::Up(_)) && !self.full;
-            let deadline = self.state.next_deadline(can_speak).map(|at| self.instant(at));
+            let can_send = matches!(self.stream, StreamState::Up(_)) && !self.full;
+            let deadline = self.state.next_deadline(can_send).map(|at| self.instant(at));
             let event = tokio::select! {
                 () = &mut stopped => return,
                 command = commands.recv() => match command {
                     Some(command) => Event::Command(command),
                     None => return,
                 },
-                done = self.under_way.next() => Event::Done(done),
-                () = self.moved.wait() => Event::Moved,
+                done = self.in_flight.next() => Event::CompletedWork(done),
+                () = self.moved.wait() => Event::ChangedPartitions,
                 event = next_event(&mut self.stream, self.full) => event,
                 () = timer.no_later_than(deadline) => Event::Timer,
             };
@@ -207,7 +207,7 @@ impl LaneTask {
                 self.assigned.insert(partition, (serial, subscription));
                 self.state.assign(partition, leader_epoch);
                 // The metadata has named this leader again, so it may be back. Reconnect soon.
-                if let Stream::Down { retry_at } = &mut self.stream {
+                if let StreamState::Down { retry_at } = &mut self.stream {
                     *retry_at = (*retry_at).min(Instant::now() + RECONNECT_MIN);
                 }
             }
@@ -218,7 +218,7 @@ impl LaneTask {
             Event::Command(LaneCommand::SetMoving(partition, is_moving)) => {
                 self.state.set_moving(partition, is_moving, now);
             }
-            Event::Done(Done::Appended {
+            Event::CompletedWork(CompletedWork::Appended {
                 partition,
                 generation,
                 bytes,
@@ -226,8 +226,10 @@ impl LaneTask {
             }) => self
                 .state
                 .on_appended(partition, generation, bytes, appended, now),
-            Event::Done(Done::Mended { partition, mended }) => self.state.on_mended(partition, mended, now),
-            Event::Moved => {
+            Event::CompletedWork(CompletedWork::Repaired { partition, repaired }) => {
+                self.state.on_repaired(partition, repaired, now)
+            }
+            Event::ChangedPartitions => {
                 for partition in self.moved.take() {
                     self.state.on_progress(partition);
                 }
@@ -237,10 +239,10 @@ impl LaneTask {
                 self.state.connected(now);
                 self.context.link.found();
                 self.full = false;
-                self.stream = Stream::Up(connection);
+                self.stream = StreamState::Up(connection);
             }
             Event::Opened(Err(status)) => self.down(&status),
-            Event::Message(Ok(Some(message))) => self.hear(message, now),
+            Event::Message(Ok(Some(message))) => self.on_message(message, now),
             Event::Message(Ok(None)) => self.down(&Status::unavailable("the leader ended the stream")),
             Event::Message(Err(status)) => self.down(&status),
             Event::RoomToSend => self.full = false,
@@ -248,15 +250,15 @@ impl LaneTask {
         self.state.on_tick(now);
     }
 
-    fn hear(&mut self, message: LeaderMessage, now: Now) {
+    fn on_message(&mut self, message: LeaderMessage, now: Now) {
         self.failures = 0;
-        self.state.on_heard(now);
+        self.state.on_leader_activity(now);
         if message.heartbeat {
             self.state.on_leader_idle(now);
         }
         for data in message.data {
-            match News::from_wire(data) {
-                Ok(news) => self.state.on_news(news, now),
+            match PartitionUpdate::from_wire(data) {
+                Ok(update) => self.state.on_update(update, now),
                 Err(error) => {
                     self.down(&Status::invalid_argument(error.to_string()));
                     return;
@@ -273,27 +275,27 @@ impl LaneTask {
         }
         for partition in self.state.take_moves() {
             if let Some((serial, _)) = self.assigned.remove(&partition) {
-                (self.context.on_move)(Move { partition, serial });
+                (self.context.on_move)(LaneChange { partition, serial });
             }
         }
         if self.state.is_empty() {
             // Closing the stream makes stop messages for the last partitions unnecessary.
-            self.stream = Stream::Idle;
+            self.stream = StreamState::Idle;
             self.state.disconnected();
             return;
         }
         match &self.stream {
-            Stream::Idle => self.stream = Stream::Opening(self.open()),
-            Stream::Down { retry_at } if *retry_at <= Instant::now() => {
-                self.stream = Stream::Opening(self.open());
+            StreamState::Idle => self.stream = StreamState::Opening(self.open()),
+            StreamState::Down { retry_at } if *retry_at <= Instant::now() => {
+                self.stream = StreamState::Opening(self.open());
             }
-            Stream::Up(connection) => {
+            StreamState::Up(connection) => {
                 if self.state.is_silent(now)
                     && let Some(at) = connection.channel.last_read.get()
                 {
                     // A large message may be arriving, on this lane or the other.
                     self.state
-                        .on_heard(Now(at.duration_since(self.began).as_millis() as u64));
+                        .on_leader_activity(Now(at.duration_since(self.began).as_millis() as u64));
                 }
                 if self.state.is_silent(now) {
                     self.context.link.discard(&connection.channel);
@@ -306,15 +308,15 @@ impl LaneTask {
                 {
                     self.down(&Status::aborted("this broker has registered again"));
                 } else {
-                    self.speak(now);
+                    self.send_messages(now);
                 }
             }
             _ => {}
         }
     }
 
-    fn speak(&mut self, now: Now) {
-        let Stream::Up(connection) = &self.stream else {
+    fn send_messages(&mut self, now: Now) {
+        let StreamState::Up(connection) = &self.stream else {
             return;
         };
         self.full = false;
@@ -330,15 +332,15 @@ impl LaneTask {
         }
     }
 
-    fn begin(&mut self, work: Work) {
+    fn begin(&mut self, work: LogOperation) {
         let partitions = &self.context.partitions;
-        let done: BoxFuture<'static, Done> = match work {
-            Work::Append(append) => {
+        let done: BoxFuture<'static, CompletedWork> = match work {
+            LogOperation::Append(append) => {
                 let (partition, generation, bytes) =
                     (append.partition, append.generation, append.batches.len());
                 let appending = partitions.append(append);
                 Box::pin(async move {
-                    Done::Appended {
+                    CompletedWork::Appended {
                         partition,
                         generation,
                         bytes,
@@ -346,18 +348,18 @@ impl LaneTask {
                     }
                 })
             }
-            Work::Mend(mend) => {
+            LogOperation::Repair(mend) => {
                 let partition = mend.partition;
-                let mending = partitions.mend(mend);
+                let repairing = partitions.mend(mend);
                 Box::pin(async move {
-                    Done::Mended {
+                    CompletedWork::Repaired {
                         partition,
-                        mended: mending.await,
+                        repaired: repairing.await,
                     }
                 })
             }
         };
-        self.under_way.push(done);
+        self.in_flight.push(done);
     }
 
     fn open(&self) -> BoxFuture<'static, Result<Box<Connection>, Status>> {
@@ -398,7 +400,7 @@ impl LaneTask {
                     .get()
                     .map_or(began, |at| at.max(began))
                     .elapsed()
-                    >= SILENCE
+                    >= IDLE_TIMEOUT
                 {
                     link.discard(&channel);
                     return Err(Status::deadline_exceeded("the leader did not answer the hello"));
@@ -430,26 +432,26 @@ impl LaneTask {
         } else {
             tracing::debug!(%leader, lane, reason, "the replication stream to the leader broke");
         }
-        if matches!(self.stream, Stream::Up(_)) {
+        if matches!(self.stream, StreamState::Up(_)) {
             self.context.link.lost();
         }
         self.state.disconnected();
-        self.stream = Stream::Down {
+        self.stream = StreamState::Down {
             retry_at: Instant::now() + wait,
         };
     }
 }
 
 /// Waits for the next event of the stream itself. It is cancel-safe: no event is consumed unless it is returned.
-async fn next_event(stream: &mut Stream, full: bool) -> Event {
+async fn next_event(stream: &mut StreamState, full: bool) -> Event {
     match stream {
-        Stream::Idle => std::future::pending().await,
-        Stream::Down { retry_at } => {
+        StreamState::Idle => std::future::pending().await,
+        StreamState::Down { retry_at } => {
             sleep_until(*retry_at).await;
             Event::Timer
         }
-        Stream::Opening(opening) => Event::Opened(opening.await),
-        Stream::Up(connection) => tokio::select! {
+        StreamState::Opening(opening) => Event::Opened(opening.await),
+        StreamState::Up(connection) => tokio::select! {
             message = connection.inbound.message() => Event::Message(message),
             // A closed channel also resolves this. The end of the stream is reported by `inbound`.
             _ = connection.outbound.reserve(), if full => Event::RoomToSend,

@@ -15,27 +15,27 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::moved::Moved;
+use super::changed_partitions::ChangedPartitions;
+use super::in_flight::InFlight;
 use super::outbox::Outbox;
 use super::ports::{LeaderPartitions, LocalBroker, Subscription};
-use super::stream_state::{LeaderStream, LeaderView, Order, ReadOrder};
+use super::stream_state::{FollowerReadRequest, LeaderAction, LeaderStream, LeaderView};
 use super::timer::Timer;
-use super::under_way::UnderWay;
-use super::wire::{Fetch, News, WireError, partition_from_wire};
-use super::{HEARTBEAT, SILENCE};
-use crate::exchange::{FetchVerdict, FollowerCondition, FollowerFetch, Leading, ReplicaRead};
+use super::wire::{Fetch, PartitionUpdate, WireError, partition_from_wire};
+use super::{HEARTBEAT, IDLE_TIMEOUT};
+use crate::exchange::{FetchVerdict, FollowerFetch, FollowerStatus, LeaderOffsets, ReplicaRead};
 
 /// The task starts no more reads while this many bytes wait to be sent.
 const OUTBOX_BYTES: usize = 2 << 20;
 /// The task stops reading the follower's messages while this many updates wait to be sent, and stops producing its own
 /// updates at half of that. A follower that sends but does not read therefore cannot exhaust the leader's memory.
-const OUTBOX_NEWS: usize = 1 << 17;
+const OUTBOX_UPDATES: usize = 1 << 17;
 /// The maximum number of concurrent reads, each for a different partition.
 const READS_MAX: usize = 8;
 /// The capacity of the message channel between the task and the connection.
 const CHANNEL_MESSAGES: usize = 2;
 /// The leader's timeout for a silent follower. The follower times out first, so this only cleans up.
-const FOLLOWER_SILENCE: Duration = SILENCE.saturating_mul(2);
+const FOLLOWER_IDLE_TIMEOUT: Duration = IDLE_TIMEOUT.saturating_mul(2);
 
 /// The gRPC service that serves replication streams to followers.
 #[derive(Clone)]
@@ -66,7 +66,7 @@ impl LeaderService {
     }
 
     /// Validates the hello in a stream's first message, and returns the follower that it identifies.
-    fn greet(&self, first: &FollowerMessage) -> Result<Follower, Status> {
+    fn accept_hello(&self, first: &FollowerMessage) -> Result<Follower, Status> {
         let hello = first
             .hello
             .as_ref()
@@ -126,13 +126,13 @@ impl Replication for LeaderService {
         request: Request<Streaming<FollowerMessage>>,
     ) -> Result<Response<Self::ReplicateStream>, Status> {
         let mut inbound = request.into_inner();
-        let first = timeout(SILENCE, inbound.message())
+        let first = timeout(IDLE_TIMEOUT, inbound.message())
             .await
             .map_err(|_| Status::deadline_exceeded("no hello came"))??
             .ok_or_else(|| Status::invalid_argument("the stream ended before its hello"))?;
-        let follower = self.greet(&first)?;
+        let follower = self.accept_hello(&first)?;
         let (outbound, messages) = mpsc::channel(CHANNEL_MESSAGES);
-        let view = View {
+        let view = FollowerPartitionView {
             follower,
             partitions: Arc::clone(&self.partitions),
         };
@@ -141,9 +141,9 @@ impl Replication for LeaderService {
             state: LeaderStream::new(),
             moved: Arc::default(),
             subscriptions: HashMap::new(),
-            reads: UnderWay::new(),
+            reads: InFlight::new(),
             outbox: Outbox::default(),
-            heard: Instant::now(),
+            last_received: Instant::now(),
             sent: Instant::now(),
             resume_at: None,
             reads_max: READS_MAX,
@@ -168,25 +168,25 @@ impl Replication for LeaderService {
 }
 
 /// The leader's partitions, as seen by one follower's stream.
-struct View {
+struct FollowerPartitionView {
     follower: Follower,
     partitions: Arc<dyn LeaderPartitions>,
 }
 
-impl LeaderView for View {
+impl LeaderView for FollowerPartitionView {
     fn fetch(&self, partition: TopicPartition, fetch: &FollowerFetch) -> Result<FetchVerdict, ErrorCode> {
         self.partitions
             .fetch(self.follower.id, self.follower.epoch, partition, fetch)
     }
 
-    fn hear_room(&self, partition: TopicPartition, leader_epoch: LeaderEpoch, lacks_room: bool) {
-        let condition = FollowerCondition {
+    fn on_disk_status(&self, partition: TopicPartition, leader_epoch: LeaderEpoch, lacks_room: bool) {
+        let condition = FollowerStatus {
             lacks_room,
             tells_log_start: self.follower.tells_log_start,
             can_leave_elr: self.follower.can_leave_elr,
         };
         self.partitions
-            .hear_condition(self.follower.id, partition, leader_epoch, condition);
+            .on_status(self.follower.id, partition, leader_epoch, condition);
     }
 
     fn on_compaction(
@@ -199,7 +199,7 @@ impl LeaderView for View {
             .on_compaction(self.follower.id, partition, leader_epoch, progress);
     }
 
-    fn positions(&self, partition: TopicPartition) -> Result<Leading, ErrorCode> {
+    fn positions(&self, partition: TopicPartition) -> Result<LeaderOffsets, ErrorCode> {
         self.partitions.positions(partition)
     }
 
@@ -211,21 +211,21 @@ impl LeaderView for View {
         }
     }
 
-    fn share_of_heartbeat(&self, conversations: usize) -> usize {
-        self.partitions.share_of_heartbeat(conversations)
+    fn share_of_heartbeat(&self, sessions: usize) -> usize {
+        self.partitions.share_of_heartbeat(sessions)
     }
 }
 
-type ReadOutcome = (ReadOrder, Result<ReplicaRead, ErrorCode>);
+type ReadOutcome = (FollowerReadRequest, Result<ReplicaRead, ErrorCode>);
 
 struct StreamTask {
-    view: View,
+    view: FollowerPartitionView,
     state: LeaderStream,
-    moved: Arc<Moved>,
+    moved: Arc<ChangedPartitions>,
     subscriptions: HashMap<TopicPartition, Subscription>,
-    reads: UnderWay<ReadOutcome>,
+    reads: InFlight<ReadOutcome>,
     outbox: Outbox,
-    heard: Instant,
+    last_received: Instant,
     sent: Instant,
     /// The time at which throttled partitions are checked again, if there are any.
     resume_at: Option<Instant>,
@@ -242,14 +242,14 @@ impl StreamTask {
         mut inbound: Streaming<FollowerMessage>,
         outbound: mpsc::Sender<Result<LeaderMessage, Status>>,
     ) -> Result<(), Status> {
-        self.hear(first)?;
+        self.on_message(first)?;
         let mut timer = Timer::default();
         loop {
             self.serve();
             let deadline = self.next_deadline();
             tokio::select! {
-                message = inbound.message(), if self.outbox.news() < OUTBOX_NEWS => match message? {
-                    Some(message) => self.hear(message)?,
+                message = inbound.message(), if self.outbox.update_count() < OUTBOX_UPDATES => match message? {
+                    Some(message) => self.on_message(message)?,
                     None => return Ok(()),
                 },
                 (order, outcome) = self.reads.next() => self.take_read(&order, outcome),
@@ -275,13 +275,13 @@ impl StreamTask {
     /// Returns the time of the next timer event.
     fn next_deadline(&self) -> Option<Instant> {
         let heartbeat = self.outbox.is_empty().then(|| self.sent + HEARTBEAT);
-        let silence = Some(self.heard + FOLLOWER_SILENCE);
+        let silence = Some(self.last_received + FOLLOWER_IDLE_TIMEOUT);
         let deadlines = [heartbeat, silence, self.resume_at, self.outbox.lingers_until()];
         deadlines.into_iter().flatten().min()
     }
 
     fn on_time(&mut self, now: Instant) -> Result<(), Status> {
-        if now >= self.heard + FOLLOWER_SILENCE {
+        if now >= self.last_received + FOLLOWER_IDLE_TIMEOUT {
             return Err(Status::deadline_exceeded(
                 "the follower has been silent for too long",
             ));
@@ -298,8 +298,8 @@ impl StreamTask {
         Ok(())
     }
 
-    fn hear(&mut self, message: FollowerMessage) -> Result<(), Status> {
-        self.heard = Instant::now();
+    fn on_message(&mut self, message: FollowerMessage) -> Result<(), Status> {
+        self.last_received = Instant::now();
         for stopped in &message.stop {
             let partition = partition_from_wire(stopped).map_err(malformed)?;
             self.state.on_stop(partition);
@@ -308,13 +308,13 @@ impl StreamTask {
         self.state.on_credit(message.credit);
         for fetch in &message.fetches {
             let fetch = Fetch::from_wire(fetch).map_err(malformed)?;
-            let news = self.state.on_fetch(&fetch, &self.view);
-            self.say(news);
+            let update = self.state.on_fetch(&fetch, &self.view);
+            self.enqueue(update);
             self.subscribe(fetch.partition);
         }
         if message.heartbeat {
-            for news in self.state.on_heartbeat(&self.view) {
-                self.say(Some(news));
+            for update in self.state.on_heartbeat(&self.view) {
+                self.enqueue(Some(update));
             }
         }
         Ok(())
@@ -331,35 +331,35 @@ impl StreamTask {
         }
     }
 
-    fn say(&mut self, news: Option<News>) {
-        if let Some(news) = news {
-            if !self.state.contains(news.partition) {
-                self.subscriptions.remove(&news.partition);
+    fn enqueue(&mut self, update: Option<PartitionUpdate>) {
+        if let Some(update) = update {
+            if !self.state.contains(update.partition) {
+                self.subscriptions.remove(&update.partition);
             }
-            self.outbox.push(news, Instant::now());
+            self.outbox.push(update, Instant::now());
         }
     }
 
-    fn take_read(&mut self, order: &ReadOrder, outcome: Result<ReplicaRead, ErrorCode>) {
+    fn take_read(&mut self, order: &FollowerReadRequest, outcome: Result<ReplicaRead, ErrorCode>) {
         if let (Ok(read), true) = (&outcome, self.view.follower.catching_up) {
             let bytes = read.batches.len() as u64;
             self.view
                 .partitions
                 .sent(self.view.follower.id, order.partition, bytes);
         }
-        let news = self.state.on_read(order, outcome, &self.view);
-        self.say(news);
+        let update = self.state.on_read(order, outcome, &self.view);
+        self.enqueue(update);
     }
 
     /// Carries out the state machine's actions while the read limit and the outbox have capacity.
     fn serve(&mut self) {
         while self.reads.len() < self.reads_max
             && self.outbox.bytes() < OUTBOX_BYTES
-            && self.outbox.news() < OUTBOX_NEWS / 2
+            && self.outbox.update_count() < OUTBOX_UPDATES / 2
         {
             match self.state.next(&self.view) {
-                Some(Order::Say(news)) => self.say(Some(news)),
-                Some(Order::Read(order)) => {
+                Some(LeaderAction::SendUpdate(update)) => self.enqueue(Some(update)),
+                Some(LeaderAction::Read(order)) => {
                     let read = self.view.partitions.read(order);
                     self.reads.push(Box::pin(async move { (order, read.await) }));
                 }

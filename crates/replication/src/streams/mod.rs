@@ -6,15 +6,16 @@
 
 use std::time::Duration;
 
+mod changed_partitions;
 mod fetcher;
 mod follower_stream;
 mod grpc;
+mod in_flight;
 mod leader_stream;
 mod link;
 mod lost_leaders;
 #[cfg(test)]
 mod model;
-mod moved;
 mod outbox;
 mod ports;
 mod replicas;
@@ -22,7 +23,6 @@ pub mod stream_state;
 #[cfg(test)]
 mod tests;
 mod timer;
-mod under_way;
 pub mod wire;
 
 pub use fetcher::FetcherManager;
@@ -34,7 +34,7 @@ pub use ports::{FollowerPartitions, LeaderPartitions, LocalBroker, Subscription}
 /// The heartbeat interval: the longest time for which either side of a stream sends nothing.
 pub const HEARTBEAT: Duration = crate::sweep::TICK;
 /// The time without a byte from the leader after which a follower closes the stream.
-pub const SILENCE: Duration = Duration::from_secs(3);
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The HTTP/2 flow-control window of one stream, in bytes, for both ends. The follower's credit limits a stream, so the
 /// window must not be the tighter limit.
 pub const STREAM_WINDOW_BYTES: u32 = 8 << 20;

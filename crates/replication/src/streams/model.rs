@@ -4,15 +4,17 @@ use bytes::Bytes;
 use protocol::batch::{BatchBuilder, BatchHeader, Batches};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
-use super::stream_state::{Mend, MendWork, ReadOrder};
-use crate::exchange::{FetchVerdict, FollowerFetch, Following, Leading, Position, ReplicaRead};
+use super::stream_state::{FollowerReadRequest, LogRepair, RepairWork};
+use crate::exchange::{
+    FetchVerdict, FollowerFetch, FollowerSnapshot, LeaderOffsets, LogPosition, ReplicaRead,
+};
 
 /// A record: the epoch it was appended in and a value that no other record has.
 pub(crate) type Record = (LeaderEpoch, i64);
 
 /// The state of the leader's log at the time when a read for the follower was validated.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Judged {
+pub(crate) struct ReadGuard {
     generation: u64,
     upper: usize,
     high_watermark: usize,
@@ -55,8 +57,8 @@ fn epoch_end(log: &[Record], asked: LeaderEpoch) -> Option<(LeaderEpoch, usize)>
 }
 
 impl Model {
-    pub(crate) fn position(&self) -> Position {
-        Position {
+    pub(crate) fn position(&self) -> LogPosition {
+        LogPosition {
             last_epoch: last_epoch(&self.follower),
             log_end: Offset(self.follower.len() as i64),
             durable: Offset(self.durable as i64),
@@ -65,8 +67,8 @@ impl Model {
     }
 
     /// Returns the follower's view of the partition.
-    pub(crate) fn following(&self, leader: BrokerId) -> Following {
-        Following {
+    pub(crate) fn following(&self, leader: BrokerId) -> FollowerSnapshot {
+        FollowerSnapshot {
             leader,
             leader_epoch: self.follower_epoch,
             in_sync: true,
@@ -77,8 +79,8 @@ impl Model {
     }
 
     /// Returns the leader's view of the partition.
-    pub(crate) fn positions(&self) -> Leading {
-        Leading {
+    pub(crate) fn positions(&self) -> LeaderOffsets {
+        LeaderOffsets {
             leader_epoch: self.epoch,
             log_end: Offset(self.leader.len() as i64),
             high_watermark: Offset(self.high_watermark as i64),
@@ -131,14 +133,14 @@ impl Model {
     }
 
     /// Validates a read for the follower.
-    pub(crate) fn judge(&self, order: &ReadOrder) -> Result<Judged, ErrorCode> {
+    pub(crate) fn judge(&self, order: &FollowerReadRequest) -> Result<ReadGuard, ErrorCode> {
         if order.leader_epoch != self.epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
         if (order.from.get() as usize) < self.leader_start {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        Ok(Judged {
+        Ok(ReadGuard {
             generation: self.generation,
             upper: self.leader.len(),
             high_watermark: self.high_watermark,
@@ -146,11 +148,11 @@ impl Model {
     }
 
     /// Performs a validated read.
-    pub(crate) fn read(&self, order: &ReadOrder, judged: Judged) -> ReplicaRead {
+    pub(crate) fn read(&self, order: &FollowerReadRequest, validated: ReadGuard) -> ReplicaRead {
         let from = order.from.get() as usize;
-        let is_same = judged.generation == self.generation || self.is_careless;
+        let is_same = validated.generation == self.generation || self.is_careless;
         let upper = if is_same {
-            judged.upper.min(self.leader.len())
+            validated.upper.min(self.leader.len())
         } else {
             0
         };
@@ -175,7 +177,7 @@ impl Model {
             batches: bytes.into(),
             base: order.from,
             next: Offset(next as i64),
-            high_watermark: Offset(judged.high_watermark as i64),
+            high_watermark: Offset(validated.high_watermark as i64),
             log_start: Offset(self.leader_start as i64),
         }
     }
@@ -199,12 +201,12 @@ impl Model {
         true
     }
 
-    fn truncate(&mut self, work: &MendWork, epoch: Option<LeaderEpoch>, end: Offset) -> bool {
-        let Position {
+    fn truncate(&mut self, work: &RepairWork, epoch: Option<LeaderEpoch>, end: Offset) -> bool {
+        let LogPosition {
             last_epoch, log_end, ..
         } = self.position();
         if work.leader_epoch != self.follower_epoch
-            || (last_epoch, log_end) != (work.judged.last_epoch, work.judged.log_end)
+            || (last_epoch, log_end) != (work.validated.last_epoch, work.validated.log_end)
         {
             return false;
         }
@@ -228,11 +230,11 @@ impl Model {
         true
     }
 
-    pub(crate) fn mend(&mut self, work: &MendWork) -> bool {
+    pub(crate) fn mend(&mut self, work: &RepairWork) -> bool {
         match work.mend {
-            Mend::Truncate { epoch, end_offset } => self.truncate(work, epoch, end_offset),
-            Mend::Restart { log_start } => self.restart(work.leader_epoch, log_start),
-            Mend::LeaveElr => unreachable!("the model has no ELR"),
+            LogRepair::Truncate { epoch, end_offset } => self.truncate(work, epoch, end_offset),
+            LogRepair::Restart { log_start } => self.restart(work.leader_epoch, log_start),
+            LogRepair::LeaveElr => unreachable!("the model has no ELR"),
         }
     }
 

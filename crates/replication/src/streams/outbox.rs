@@ -6,12 +6,12 @@ use std::time::Duration;
 use protocol::grpc::v1::LeaderMessage;
 use tokio::time::Instant;
 
-use super::wire::{Content, News};
+use super::wire::{PartitionUpdate, UpdateBody};
 
 /// The maximum bytes of batches that are packed into one message.
 const MESSAGE_BYTES: usize = 1 << 20;
 /// The maximum number of partition updates in one message.
-const MESSAGE_NEWS: usize = 4_096;
+const MESSAGE_UPDATES: usize = 4_096;
 /// How long updates without batches wait for a message to share. Every commit advances the high watermark, and no
 /// producer waits for a follower to learn it. Sent immediately, such updates would be every third message. Consumers
 /// that fetch from a follower see records up to this much later.
@@ -22,7 +22,7 @@ const LINGER: Duration = Duration::from_millis(5);
 pub(super) struct Outbox {
     messages: VecDeque<(LeaderMessage, usize)>,
     bytes: usize,
-    news: usize,
+    update_count: usize,
     /// Set only while the queue is not empty and all its updates carry only offsets.
     lingers_until: Option<Instant>,
 }
@@ -48,31 +48,33 @@ impl Outbox {
     }
 
     /// Returns the number of queued updates.
-    pub(super) fn news(&self) -> usize {
-        self.news
+    pub(super) fn update_count(&self) -> usize {
+        self.update_count
     }
 
     pub(super) fn on_time(&mut self, now: Instant) {
         self.lingers_until.take_if(|until| *until <= now);
     }
 
-    pub(super) fn push(&mut self, news: News, now: Instant) {
-        match news.content {
-            Content::Positions if self.is_empty() => self.lingers_until = Some(now + LINGER),
-            Content::Positions => {}
+    pub(super) fn push(&mut self, update: PartitionUpdate, now: Instant) {
+        match update.content {
+            UpdateBody::Positions if self.is_empty() => self.lingers_until = Some(now + LINGER),
+            UpdateBody::Positions => {}
             _ => self.lingers_until = None,
         }
-        let bytes = news.batch_bytes();
+        let bytes = update.batch_bytes();
         self.bytes += bytes;
-        self.news += 1;
+        self.update_count += 1;
         match self.messages.back_mut() {
-            Some((message, size)) if *size + bytes <= MESSAGE_BYTES && message.data.len() < MESSAGE_NEWS => {
-                message.data.push(news.into_wire());
+            Some((message, size))
+                if *size + bytes <= MESSAGE_BYTES && message.data.len() < MESSAGE_UPDATES =>
+            {
+                message.data.push(update.into_wire());
                 *size += bytes;
             }
             _ => {
                 let message = LeaderMessage {
-                    data: vec![news.into_wire()],
+                    data: vec![update.into_wire()],
                     heartbeat: false,
                 };
                 self.messages.push_back((message, bytes));
@@ -91,7 +93,7 @@ impl Outbox {
     pub(super) fn pop(&mut self) -> Option<LeaderMessage> {
         let (message, bytes) = self.messages.pop_front()?;
         self.bytes -= bytes;
-        self.news -= message.data.len();
+        self.update_count -= message.data.len();
         Some(message)
     }
 }
@@ -102,8 +104,8 @@ mod tests {
 
     use super::*;
 
-    fn news(content: Content) -> News {
-        News {
+    fn update(content: UpdateBody) -> PartitionUpdate {
+        PartitionUpdate {
             partition: TopicPartition::new(TopicId::random(), PartitionIndex(0)),
             generation: StreamGeneration(1),
             leader_epoch: LeaderEpoch(1),
@@ -117,15 +119,15 @@ mod tests {
     #[test]
     fn positions_go_with_the_next_batches_and_never_hold_them_up() {
         let (mut outbox, now) = (Outbox::default(), Instant::now());
-        outbox.push(news(Content::Positions), now);
+        outbox.push(update(UpdateBody::Positions), now);
         assert!(!outbox.is_due());
-        let batches = Content::Batches {
+        let batches = UpdateBody::Batches {
             previous: Offset::ZERO,
             base: Offset::ZERO,
             batches: "batches".into(),
         };
-        outbox.push(news(batches), now);
-        outbox.push(news(Content::Positions), now);
+        outbox.push(update(batches), now);
+        outbox.push(update(UpdateBody::Positions), now);
         assert!(outbox.is_due());
         assert_eq!(outbox.pop().map(|message| message.data.len()), Some(3));
     }
@@ -133,8 +135,8 @@ mod tests {
     #[test]
     fn positions_alone_go_when_the_first_of_them_has_waited() {
         let (mut outbox, now) = (Outbox::default(), Instant::now());
-        outbox.push(news(Content::Positions), now);
-        outbox.push(news(Content::Positions), now + LINGER / 2);
+        outbox.push(update(UpdateBody::Positions), now);
+        outbox.push(update(UpdateBody::Positions), now + LINGER / 2);
         outbox.on_time(now + LINGER / 2);
         assert!(!outbox.is_due());
         outbox.on_time(now + LINGER);

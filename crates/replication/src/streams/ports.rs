@@ -13,9 +13,9 @@ use storage::CompactionProgress;
 use tonic::Status;
 use transport::Dialer;
 
-use super::stream_state::{AppendWork, FollowerView, MendWork, ReadOrder};
+use super::stream_state::{AppendWork, FollowerReadRequest, FollowerView, RepairWork};
 use crate::exchange::{
-    FetchVerdict, FollowerCondition, FollowerFetch, Leading, ProgressListener, ReplicaRead,
+    FetchVerdict, FollowerFetch, FollowerStatus, LeaderOffsets, ProgressListener, ReplicaRead,
 };
 
 /// Ends a subscription when it is dropped.
@@ -54,12 +54,12 @@ pub trait LeaderPartitions: Send + Sync {
     ) -> Result<FetchVerdict, ErrorCode>;
 
     /// Handles a follower's status report, before the fetch that carries it.
-    fn hear_condition(
+    fn on_status(
         &self,
         from: BrokerId,
         partition: TopicPartition,
         leader_epoch: LeaderEpoch,
-        condition: FollowerCondition,
+        condition: FollowerStatus,
     );
 
     /// Handles a follower's compaction report, before the fetch that carries it.
@@ -73,7 +73,7 @@ pub trait LeaderPartitions: Send + Sync {
     }
 
     /// Returns the leader's offsets, all from the same leader epoch.
-    fn positions(&self, partition: TopicPartition) -> Result<Leading, ErrorCode>;
+    fn positions(&self, partition: TopicPartition) -> Result<LeaderOffsets, ErrorCode>;
 
     /// Returns how long the throttle delays the partition's records for a follower that is catching up. Zero means no
     /// delay.
@@ -90,7 +90,7 @@ pub trait LeaderPartitions: Send + Sync {
     fn sent(&self, _follower: BrokerId, _partition: TopicPartition, _bytes: u64) {}
 
     /// Reads batches for a follower. Dropping the future abandons the read.
-    fn read(&self, order: ReadOrder) -> BoxFuture<'static, Result<ReplicaRead, ErrorCode>>;
+    fn read(&self, order: FollowerReadRequest) -> BoxFuture<'static, Result<ReplicaRead, ErrorCode>>;
 
     /// Subscribes the listener to every change of the partition that followers need to know.
     fn subscribe(
@@ -110,7 +110,7 @@ pub trait FollowerPartitions: FollowerView + Send + Sync {
     fn append(&self, append: AppendWork) -> BoxFuture<'static, bool>;
 
     /// Truncates or restarts the log. The future must be polled, and reports whether that succeeded.
-    fn mend(&self, work: MendWork) -> BoxFuture<'static, bool>;
+    fn mend(&self, work: RepairWork) -> BoxFuture<'static, bool>;
 
     /// Subscribes the listener to every change of the partition.
     fn subscribe(

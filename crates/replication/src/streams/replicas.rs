@@ -10,10 +10,10 @@ use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
 use storage::CompactionProgress;
 
 use super::ports::{FollowerPartitions, LeaderPartitions, Subscription};
-use super::stream_state::{AppendWork, FollowerView, Mend, MendWork, ReadOrder};
+use super::stream_state::{AppendWork, FollowerReadRequest, FollowerView, LogRepair, RepairWork};
 use crate::{
-    FetchRefused, FetchVerdict, FollowerCondition, FollowerFetch, Following, Leading, ProgressListener,
-    ReplicaManager, ReplicaRead, RoleError,
+    FetchVerdict, FollowerFetch, FollowerFetchError, FollowerSnapshot, FollowerStatus, LeaderOffsets,
+    ProgressListener, ReplicaManager, ReplicaRead, RoleError,
 };
 
 impl LeaderPartitions for ReplicaManager {
@@ -32,16 +32,16 @@ impl LeaderPartitions for ReplicaManager {
             .on_follower_fetch(from, broker_epoch, fetch)
             .map_err(|refused| {
                 tracing::debug!(%partition, follower = %from, %refused, "fetch refused");
-                FetchRefused::code(refused)
+                FollowerFetchError::code(refused)
             })
     }
 
-    fn hear_condition(
+    fn on_status(
         &self,
         from: BrokerId,
         partition: TopicPartition,
         leader_epoch: LeaderEpoch,
-        condition: FollowerCondition,
+        condition: FollowerStatus,
     ) {
         // If there is no such replica, the fetch that follows reports the error.
         if let Ok(replica) = self.partition(partition) {
@@ -61,13 +61,13 @@ impl LeaderPartitions for ReplicaManager {
         }
     }
 
-    fn positions(&self, partition: TopicPartition) -> Result<Leading, ErrorCode> {
+    fn positions(&self, partition: TopicPartition) -> Result<LeaderOffsets, ErrorCode> {
         self.partition(partition)?.leading().map_err(RoleError::code)
     }
 
     fn throttled_for(&self, follower: BrokerId, partition: TopicPartition) -> Duration {
         self.partition(partition)
-            .map_or(Duration::ZERO, |replica| replica.sends_after(follower))
+            .map_or(Duration::ZERO, |replica| replica.send_delay(follower))
     }
 
     fn share_of_heartbeat(&self, partitions: usize) -> usize {
@@ -80,7 +80,7 @@ impl LeaderPartitions for ReplicaManager {
         }
     }
 
-    fn read(&self, order: ReadOrder) -> BoxFuture<'static, Result<ReplicaRead, ErrorCode>> {
+    fn read(&self, order: FollowerReadRequest) -> BoxFuture<'static, Result<ReplicaRead, ErrorCode>> {
         let replica = self.partition(order.partition);
         Box::pin(async move {
             replica?
@@ -100,13 +100,13 @@ impl LeaderPartitions for ReplicaManager {
 }
 
 impl FollowerView for ReplicaManager {
-    fn following(&self, partition: TopicPartition) -> Option<Following> {
+    fn following(&self, partition: TopicPartition) -> Option<FollowerSnapshot> {
         self.partition(partition).ok()?.following()
     }
 
     fn paused_for(&self, partition: TopicPartition) -> Duration {
         self.partition(partition)
-            .map_or(Duration::ZERO, |replica| replica.receives_after())
+            .map_or(Duration::ZERO, |replica| replica.receive_delay())
     }
 }
 
@@ -140,20 +140,20 @@ impl FollowerPartitions for ReplicaManager {
         })
     }
 
-    fn mend(&self, work: MendWork) -> BoxFuture<'static, bool> {
+    fn mend(&self, work: RepairWork) -> BoxFuture<'static, bool> {
         let Ok(replica) = self.partition(work.partition) else {
             return Box::pin(ready(false));
         };
         Box::pin(async move {
             let outcome = match work.mend {
-                Mend::Truncate { epoch, end_offset } => {
+                LogRepair::Truncate { epoch, end_offset } => {
                     let diverged = (epoch, end_offset);
                     replica
-                        .truncate_for(work.leader_epoch, work.judged, diverged)
+                        .truncate_for(work.leader_epoch, work.validated, diverged)
                         .await
                 }
-                Mend::Restart { log_start } => replica.restart_at(work.leader_epoch, log_start).await,
-                Mend::LeaveElr => replica.leave_elr(work.leader_epoch).await,
+                LogRepair::Restart { log_start } => replica.restart_at(work.leader_epoch, log_start).await,
+                LogRepair::LeaveElr => replica.leave_elr(work.leader_epoch).await,
             };
             if let Err(error) = &outcome {
                 tracing::debug!(partition = %work.partition, %error, "log not brought to the leader's history");

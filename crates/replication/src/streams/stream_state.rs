@@ -24,5 +24,5 @@ mod tests;
 mod work;
 
 pub use follower::FollowerStream;
-pub use leader::{LeaderStream, LeaderView, Order, ReadOrder};
-pub use work::{AppendWork, FollowerView, Lane, Mend, MendWork, StreamMessage, Work};
+pub use leader::{FollowerReadRequest, LeaderAction, LeaderStream, LeaderView};
+pub use work::{AppendWork, FollowerView, Lane, LogOperation, LogRepair, RepairWork, StreamMessage};

@@ -25,14 +25,14 @@ use tonic::transport::server::TcpIncoming;
 use tonic::{Code, Status};
 
 use super::model::Model;
-use super::stream_state::{AppendWork, FollowerView, MendWork, ReadOrder};
+use super::stream_state::{AppendWork, FollowerReadRequest, FollowerView, RepairWork};
 use super::{
-    FetcherManager, FollowerPartitions, LeaderPartitions, LeaderService, LocalBroker, SILENCE, Subscription,
-    replication_server,
+    FetcherManager, FollowerPartitions, IDLE_TIMEOUT, LeaderPartitions, LeaderService, LocalBroker,
+    Subscription, replication_server,
 };
 use crate::exchange::{
-    FetchVerdict, FollowerCondition, FollowerFetch, Followers, Following, Leading, ProgressListener,
-    ReplicaRead,
+    FetchVerdict, FollowerFetch, FollowerSnapshot, FollowerStatus, LeaderOffsets, ProgressListener,
+    ReplicaFetcher, ReplicaRead,
 };
 
 const LEADER: BrokerId = BrokerId(1);
@@ -141,20 +141,20 @@ impl LeaderPartitions for Partitions {
         self.with(partition, |model| model.fetch(fetch))
     }
 
-    fn hear_condition(&self, _: BrokerId, _: TopicPartition, _: LeaderEpoch, condition: FollowerCondition) {
+    fn on_status(&self, _: BrokerId, _: TopicPartition, _: LeaderEpoch, condition: FollowerStatus) {
         assert!(condition.tells_log_start);
     }
 
-    fn positions(&self, partition: TopicPartition) -> Result<Leading, ErrorCode> {
+    fn positions(&self, partition: TopicPartition) -> Result<LeaderOffsets, ErrorCode> {
         let models = self.models.lock();
         let model = models.get(&partition).ok_or(ErrorCode::UnknownTopicId)?;
         Ok(model.positions())
     }
 
-    fn read(&self, order: ReadOrder) -> BoxFuture<'static, Result<ReplicaRead, ErrorCode>> {
+    fn read(&self, order: FollowerReadRequest) -> BoxFuture<'static, Result<ReplicaRead, ErrorCode>> {
         let models = self.models.lock();
         let model = &models[&order.partition];
-        let read = model.judge(&order).map(|judged| model.read(&order, judged));
+        let read = model.judge(&order).map(|validated| model.read(&order, validated));
         async move { read }.boxed()
     }
 
@@ -169,7 +169,7 @@ impl LeaderPartitions for Partitions {
 }
 
 impl FollowerView for Partitions {
-    fn following(&self, partition: TopicPartition) -> Option<Following> {
+    fn following(&self, partition: TopicPartition) -> Option<FollowerSnapshot> {
         let models = self.models.lock();
         Some(models.get(&partition)?.following(LEADER))
     }
@@ -192,9 +192,9 @@ impl FollowerPartitions for Partitions {
         async move { appended }.boxed()
     }
 
-    fn mend(&self, work: MendWork) -> BoxFuture<'static, bool> {
-        let mended = self.with(work.partition, |model| model.mend(&work));
-        async move { mended }.boxed()
+    fn mend(&self, work: RepairWork) -> BoxFuture<'static, bool> {
+        let repaired = self.with(work.partition, |model| model.mend(&work));
+        async move { repaired }.boxed()
     }
 
     fn subscribe(
@@ -290,7 +290,7 @@ impl Pair {
 
     fn follow(&self, partition: TopicPartition, in_sync: bool) {
         let following = self.partitions.with(partition, |model| model.following(LEADER));
-        let following = Following { in_sync, ..following };
+        let following = FollowerSnapshot { in_sync, ..following };
         self.fetchers.update(partition, Some(following));
     }
 }
@@ -390,7 +390,7 @@ async fn an_address_where_nobody_answers_is_given_up() {
     pair.partitions.wait_until_settled().await;
 }
 
-/// Forwards connections to `leader`, and its responses at `bytes_per_tick` per tenth of [`SILENCE`].
+/// Forwards connections to `leader`, and its responses at `bytes_per_tick` per tenth of [`IDLE_TIMEOUT`].
 async fn slow_link(listener: TcpListener, leader: SocketAddr, bytes_per_tick: usize) {
     while let Ok((follower, _)) = listener.accept().await {
         let (mut from_leader, mut to_leader) =
@@ -398,7 +398,7 @@ async fn slow_link(listener: TcpListener, leader: SocketAddr, bytes_per_tick: us
         let (mut from_follower, mut to_follower) = follower.into_split();
         tokio::spawn(async move { tokio::io::copy(&mut from_follower, &mut to_leader).await });
         tokio::spawn(async move {
-            let (mut buffer, mut ticks) = (vec![0; bytes_per_tick], tokio::time::interval(SILENCE / 10));
+            let (mut buffer, mut ticks) = (vec![0; bytes_per_tick], tokio::time::interval(IDLE_TIMEOUT / 10));
             while let Ok(read @ 1..) = from_leader.read(&mut buffer).await
                 && to_follower.write_all(&buffer[..read]).await.is_ok()
             {

@@ -6,7 +6,7 @@ use protocol::grpc::v1;
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, StreamGeneration, TopicId, TopicPartition};
 use storage::{CompactionProgress, RemovalBounds};
 
-use crate::exchange::{FollowerFetch, Position};
+use crate::exchange::{FollowerFetch, LogPosition};
 
 /// A follower's fetch for one partition, within one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Fetch {
 
 /// A leader's message about one partition, within one session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct News {
+pub struct PartitionUpdate {
     /// The partition.
     pub partition: TopicPartition,
     /// The session's generation. A follower drops updates of any other generation.
@@ -41,12 +41,12 @@ pub struct News {
     /// Which markers and tombstones the follower may remove.
     pub removal: RemovalBounds,
     /// The update's body.
-    pub content: Content,
+    pub content: UpdateBody,
 }
 
-/// The body of [`News`].
+/// The body of [`PartitionUpdate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Content {
+pub enum UpdateBody {
     /// The update carries only the leader's offsets.
     Positions,
     /// Whole batches that directly follow `previous`.
@@ -66,7 +66,7 @@ pub enum Content {
         end_offset: Offset,
     },
     /// The leader has closed the session with this error.
-    Over(ErrorCode),
+    Closed(ErrorCode),
 }
 
 /// A protocol violation in a message. It ends the stream.
@@ -85,7 +85,7 @@ pub enum WireError {
     },
     /// A position whose offsets contradict each other.
     #[error("durable offset {durable} and log start {log_start} do not fit the log end {log_end}")]
-    Position {
+    LogPosition {
         /// The claimed durable offset.
         durable: i64,
         /// The claimed log start.
@@ -133,14 +133,14 @@ impl Fetch {
             message.durable_offset,
             message.log_start_offset,
         );
-        let position = Position {
+        let position = LogPosition {
             last_epoch: LeaderEpoch::from_wire(message.last_epoch),
             log_end: offset_from("log_end_offset", end)?,
             durable: offset_from("durable_offset", durable)?,
             log_start: offset_from("log_start_offset", start)?,
         };
         if position.durable > position.log_end || position.log_start > position.log_end {
-            return Err(WireError::Position {
+            return Err(WireError::LogPosition {
                 durable,
                 log_start: start,
                 log_end: end,
@@ -182,23 +182,23 @@ impl Fetch {
     }
 }
 
-impl News {
+impl PartitionUpdate {
     /// Validates and converts a protobuf message. The batches are not inspected here.
     pub fn from_wire(message: v1::PartitionData) -> Result<Self, WireError> {
         let content = if message.error != 0 {
             let code = i16::try_from(message.error).ok().and_then(ErrorCode::from_code);
-            Content::Over(code.unwrap_or(ErrorCode::UnknownServerError))
+            UpdateBody::Closed(code.unwrap_or(ErrorCode::UnknownServerError))
         } else if let Some(diverged) = message.diverged {
             let epoch = LeaderEpoch::from_wire(diverged.epoch);
             let end_offset = match epoch {
                 Some(_) => offset_from("diverged.end_offset", diverged.end_offset)?,
                 None => Offset::ZERO,
             };
-            Content::Diverged { epoch, end_offset }
+            UpdateBody::Diverged { epoch, end_offset }
         } else if message.batches.is_empty() {
-            Content::Positions
+            UpdateBody::Positions
         } else {
-            Content::Batches {
+            UpdateBody::Batches {
                 previous: offset_from("previous_offset", message.previous_offset)?,
                 base: offset_from("base_offset", message.base_offset)?,
                 batches: message.batches,
@@ -234,8 +234,8 @@ impl News {
             ..Default::default()
         };
         match self.content {
-            Content::Positions => {}
-            Content::Batches {
+            UpdateBody::Positions => {}
+            UpdateBody::Batches {
                 previous,
                 base,
                 batches,
@@ -244,13 +244,13 @@ impl News {
                 message.base_offset = base.get();
                 message.batches = batches;
             }
-            Content::Diverged { epoch, end_offset } => {
+            UpdateBody::Diverged { epoch, end_offset } => {
                 message.diverged = Some(v1::Diverged {
                     epoch: LeaderEpoch::to_wire(epoch),
                     end_offset: epoch.map_or(-1, |_| end_offset.get()),
                 });
             }
-            Content::Over(code) => message.error = code.code().into(),
+            UpdateBody::Closed(code) => message.error = code.code().into(),
         }
         message
     }
@@ -258,7 +258,7 @@ impl News {
     /// Returns the size of the batches, which counts against the follower's credit.
     pub fn batch_bytes(&self) -> usize {
         match &self.content {
-            Content::Batches { batches, .. } => batches.len(),
+            UpdateBody::Batches { batches, .. } => batches.len(),
             _ => 0,
         }
     }
@@ -293,26 +293,26 @@ mod tests {
         prop::option::of((0..i32::MAX).prop_map(LeaderEpoch))
     }
 
-    fn content() -> impl Strategy<Value = Content> {
+    fn content() -> impl Strategy<Value = UpdateBody> {
         prop_oneof![
-            Just(Content::Positions),
+            Just(UpdateBody::Positions),
             (
                 0..i64::MAX,
                 0..i64::MAX,
                 prop::collection::vec(any::<u8>(), 1..20)
             )
-                .prop_map(|(previous, base, batches)| Content::Batches {
+                .prop_map(|(previous, base, batches)| UpdateBody::Batches {
                     previous: Offset(previous),
                     base: Offset(base),
                     batches: batches.into(),
                 }),
-            (epoch(), 0..i64::MAX).prop_map(|(epoch, end)| Content::Diverged {
+            (epoch(), 0..i64::MAX).prop_map(|(epoch, end)| UpdateBody::Diverged {
                 epoch,
                 end_offset: Offset(if epoch.is_some() { end } else { 0 }),
             }),
             prop::sample::select(ErrorCode::ALL)
                 .prop_filter("no error is no end", |code| !code.is_none())
-                .prop_map(Content::Over),
+                .prop_map(UpdateBody::Closed),
         ]
     }
 
@@ -324,7 +324,7 @@ mod tests {
             removal in [0..i64::MAX, 0..i64::MAX, 0..i64::MAX],
         ) {
             let [removable_below, removed_below, wanted] = removal.map(Offset);
-            let news = News {
+            let update = PartitionUpdate {
                 partition, content,
                 removal: RemovalBounds { removable_below, removed_below, wanted },
                 generation: StreamGeneration(generation),
@@ -332,7 +332,7 @@ mod tests {
                 high_watermark: Offset(high_watermark),
                 log_start: Offset(log_start),
             };
-            prop_assert_eq!(News::from_wire(news.clone().into_wire()), Ok(news));
+            prop_assert_eq!(PartitionUpdate::from_wire(update.clone().into_wire()), Ok(update));
         }
 
         #[test]
@@ -346,7 +346,7 @@ mod tests {
                 generation: StreamGeneration(generation),
                 fetch: FollowerFetch {
                     leader_epoch: LeaderEpoch(epoch),
-                    position: Position {
+                    position: LogPosition {
                         last_epoch,
                         log_end: Offset(end),
                         durable: Offset(durable),
@@ -370,13 +370,13 @@ mod tests {
     fn malformed_messages_are_refused() {
         let fetch = v1::PartitionFetch::default();
         assert_eq!(Fetch::from_wire(&fetch), Err(WireError::TopicId(0)));
-        let news = v1::PartitionData {
+        let update = v1::PartitionData {
             topic_id: vec![0; 16].into(),
             high_watermark: -1,
             ..Default::default()
         };
         assert_eq!(
-            News::from_wire(news),
+            PartitionUpdate::from_wire(update),
             Err(WireError::Negative {
                 field: "high_watermark",
                 value: -1

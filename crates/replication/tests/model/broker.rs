@@ -7,8 +7,8 @@ use std::time::Duration;
 use metadata::PartitionRegistration;
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 use replication::{
-    AlterIsr, AlteredPartition, Assignment, Brokers, Effects, EpochLookup, Facts, FetchVerdict,
-    FollowerFetch, LogView, Now, PartitionState, Position, Transition,
+    AlterIsr, AlteredPartition, Assignment, BrokerLookup, Effects, EpochLookup, EventContext, FetchVerdict,
+    FollowerFetch, LogPosition, LogView, Now, PartitionState, Transition,
 };
 use storage::epochs::EpochCache;
 
@@ -26,7 +26,7 @@ pub(crate) struct Image {
     pub(crate) min_isr: usize,
 }
 
-impl Brokers for Image {
+impl BrokerLookup for Image {
     fn epoch(&self, broker: BrokerId) -> Option<BrokerEpoch> {
         self.brokers.get(broker.0 as usize).map(|(epoch, _)| *epoch)
     }
@@ -113,8 +113,8 @@ impl Broker {
         }
     }
 
-    fn position(&self) -> Position {
-        Position {
+    fn position(&self) -> LogPosition {
+        LogPosition {
             last_epoch: self.log.last().map(|(epoch, _)| *epoch),
             log_end: self.end(),
             durable: Offset(self.durable as i64),
@@ -153,13 +153,13 @@ impl Broker {
     pub(crate) fn event(
         &mut self,
         now: Now,
-        event: impl FnOnce(&mut PartitionState, &dyn EpochLookup, &Facts<'_>) -> Effects,
+        event: impl FnOnce(&mut PartitionState, &dyn EpochLookup, &EventContext<'_>) -> Effects,
     ) -> Option<AlterIsr> {
         let log = self.view();
         let lookup = Lookup(&self.epochs, log.end);
         let process = self.process.as_mut()?;
         let image = process.image.as_ref()?;
-        let facts = Facts {
+        let facts = EventContext {
             log,
             brokers: image,
             now,

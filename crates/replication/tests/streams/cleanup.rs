@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::batch::{BatchBuilder, Batches};
 use protocol::{Offset, TopicPartition};
-use replication::{Acks, FollowerCondition, Partition, ProduceAppend};
+use replication::{Acks, FollowerStatus, Partition, ProduceAppend};
 use storage::ReadRequest;
 
 use crate::network::{ALL, Node, THREE, all_in_sync, assert_same, catch_up, start, stop};
@@ -245,7 +245,7 @@ async fn retention_is_told_when_a_follower_lacks_room() {
     let leader = nodes[0].broker.partition(tp);
     let epoch = leader.leading().expect("leads").leader_epoch;
     for lacks_room in [true, false] {
-        let condition = FollowerCondition {
+        let condition = FollowerStatus {
             lacks_room,
             tells_log_start: true,
             can_leave_elr: true,

@@ -21,8 +21,9 @@ use protocol::{
     TopicId, TopicName, TopicPartition, batch::BatchBuilder,
 };
 use replication::{
-    Acks, AlterIsr, AlteredPartition, AppendRefused, AppendResult, FetchRead, FetchVerdict, FollowerFetch,
-    Isolation, IsrChannel, IsrError, Partition, ProduceAppend, ReplicaManager, ReplicaManagerConfig,
+    Acks, AlterIsr, AlteredPartition, AppendResult, FetchRead, FetchVerdict, FollowerFetch, Isolation,
+    IsrChannel, IsrError, Partition, PartitionAppendError, ProduceAppend, ReplicaManager,
+    ReplicaManagerConfig,
 };
 use storage::{LogManager, ManagerConfig};
 use tempfile::TempDir;
@@ -321,7 +322,7 @@ pub(crate) async fn append(
     partition: &Partition,
     values: &[&str],
     acks: Acks,
-) -> Result<AppendResult, AppendRefused> {
+) -> Result<AppendResult, PartitionAppendError> {
     partition.append(produce(values, acks)).committed(soon()).await
 }
 
@@ -381,7 +382,7 @@ pub(crate) async fn fetch_once(leader: &Broker, follower: &Broker, tp: TopicPart
             .await
             .expect("appended");
         }
-        Err(replication::FetchRefused::OutOfRange { log_start, .. }) => {
+        Err(replication::FollowerFetchError::OutOfRange { log_start, .. }) => {
             to.restart_at(following.leader_epoch, log_start)
                 .await
                 .expect("begun anew");

@@ -10,7 +10,7 @@ use std::time::Duration;
 use protocol::grpc::v1::InternalHello;
 use protocol::{BrokerEpoch, BrokerId, LOWEST_INTERNAL_VERSION, TopicPartition};
 use replication::streams::{FetcherManager, LeaderService, LocalBroker, replication_server};
-use replication::{FetchRead, Followers, Partition};
+use replication::{FetchRead, Partition, ReplicaFetcher};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -81,8 +81,8 @@ impl Node {
             .serve_with_incoming_shutdown(incoming.with_nodelay(Some(true)), port.clone().cancelled_owned());
         let follower_side = Arc::clone(&broker.manager);
         let fetchers = Arc::new(FetcherManager::new(local, follower_side));
-        let followers: Arc<dyn Followers> = Arc::clone(&fetchers) as _;
-        broker.manager.set_followers(&followers);
+        let followers: Arc<dyn ReplicaFetcher> = Arc::clone(&fetchers) as _;
+        broker.manager.set_fetcher(&followers);
         Self {
             broker,
             fetchers,

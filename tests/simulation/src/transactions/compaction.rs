@@ -10,8 +10,8 @@ use std::time::Duration;
 use metadata::{ClusterImage, PartitionRegistration};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionEpoch};
 use replication::{
-    Assignment, CompactionProgress, EpochLookup, Facts, FetchVerdict, FollowerFetch, LogView, Now,
-    PartitionState, Position,
+    Assignment, CompactionProgress, EpochLookup, EventContext, FetchVerdict, FollowerFetch, LogView, Now,
+    PartitionState, LogPosition,
 };
 use storage::format::AbortedEntry;
 use storage::producers::ProducerState;
@@ -246,10 +246,10 @@ impl CompactedPartition {
     fn event<T>(
         &mut self,
         index: usize,
-        event: impl FnOnce(&mut PartitionState, &Facts<'_>) -> T,
+        event: impl FnOnce(&mut PartitionState, &EventContext<'_>) -> T,
     ) -> Option<T> {
         let replica = &mut self.replicas[index];
-        let facts = Facts {
+        let facts = EventContext {
             log: view(&replica.log),
             brokers: &self.brokers,
             now: Now(self.now_ms),
@@ -321,7 +321,7 @@ impl CompactedPartition {
             .unwrap_or_default();
         let fetch = FollowerFetch {
             leader_epoch,
-            position: Position {
+            position: LogPosition {
                 last_epoch: (end > Offset::ZERO).then_some(LeaderEpoch(0)),
                 log_end: end,
                 durable: end,

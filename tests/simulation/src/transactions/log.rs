@@ -241,7 +241,7 @@ impl Batch {
     }
 }
 
-/// As `replication::AppendRefused` has it.
+/// As `replication::PartitionAppendError` has it.
 fn code_of(refused: ProducerError) -> ErrorCode {
     match refused {
         ProducerError::Sequence(SequenceError::OutOfOrder { .. }) => ErrorCode::OutOfOrderSequenceNumber,

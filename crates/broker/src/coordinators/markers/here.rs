@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::Stream;
 use futures::stream::FuturesUnordered;
 use protocol::{CONSUMER_OFFSETS, ErrorCode, TopicPartition};
-use replication::{AppendRefused, EndTransaction};
+use replication::{PartitionAppendError, EndTransaction};
 use tokio::time::Instant;
 
 use crate::context::BrokerContext;
@@ -29,7 +29,7 @@ async fn end_here(
     }
     let partition = broker.replicas.partition(tp)?;
     let committed = partition.end_transaction(end).committed(deadline).await;
-    committed.map(drop).map_err(AppendRefused::code)
+    committed.map(drop).map_err(PartitionAppendError::code)
 }
 
 /// As [`end_here`], for many: what became of each is told as soon as it is known, by its index.

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use protocol::{Offset, ProducerId};
-use replication::{AppendRefused, AppendTicket, EndTransaction};
+use replication::{PartitionAppendError, AppendTicket, EndTransaction};
 use tokio::sync::oneshot;
 
 use super::{Job, ROUND_BYTES, ServingShard, journal, pop_if, reject};
@@ -40,7 +40,7 @@ enum AppendKind<S: Shard> {
     },
     Marker {
         end: EndTransaction,
-        marked: oneshot::Sender<Result<AppendTicket, AppendRefused>>,
+        marked: oneshot::Sender<Result<AppendTicket, PartitionAppendError>>,
     },
 }
 
@@ -102,7 +102,7 @@ impl<S: Shard> ServingShard<'_, S> {
     fn queue_marker(
         &self,
         end: EndTransaction,
-        marked: oneshot::Sender<Result<AppendTicket, AppendRefused>>,
+        marked: oneshot::Sender<Result<AppendTicket, PartitionAppendError>>,
     ) -> PendingAppend<S> {
         PendingAppend {
             ticket: journal::append_marker(&self.task.partition, self.task.epoch, &end),

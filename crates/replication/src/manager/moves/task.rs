@@ -12,19 +12,19 @@ use protocol::{DirectoryId, ErrorCode};
 use storage::Log;
 use tokio::time::Instant;
 
-use super::{ReplicaManager, Signals};
-use crate::moving::{MoveError, Progress, settle, take_step};
+use super::{MoveSignals, ReplicaManager};
+use crate::moving::{CopyProgress, MoveError, settle, take_step};
 use crate::{AssignError, Partition, disk::DiskBusy};
 
 /// The delay before a retry when disk space, file descriptors or disk threads are exhausted.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The delay before a request to the controller is retried. The replica stays paused in the meantime.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
+const ASSIGN_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The number of chunks copied between two flushes of the future log. It limits how much must be flushed while the
 /// replica is paused.
 const CHUNKS_PER_FLUSH: u32 = 64;
 /// How often a throttled move checks whether the rate limit has changed.
-const RATE_LOOK: Duration = Duration::from_millis(200);
+const THROTTLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The reason why a move's task ends.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ enum MoveEnd {
     /// The replica is in the new directory.
     Moved,
     /// The move was cancelled, or the broker is stopping. The code that cancelled it is responsible for the future log.
-    Called,
+    Cancelled,
     /// The controller rejected the new directory. The future log is deleted.
     Refused(ErrorCode),
     /// The move cannot continue. The future log is deleted, because compaction would wait for it forever. It is kept if
@@ -42,7 +42,7 @@ enum MoveEnd {
 
 /// Whether the metadata names the directory that the controller was asked to assign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Assigned {
+enum AssignOutcome {
     Yes,
     /// The only attempt was rejected.
     Rejected(ErrorCode),
@@ -53,19 +53,19 @@ enum Assigned {
 }
 
 /// The state of the task that moves one replica.
-pub(super) struct Move {
+pub(super) struct MoveTask {
     pub(super) manager: Arc<ReplicaManager>,
     pub(super) replica: Arc<Partition>,
     pub(super) future: Arc<Log>,
     pub(super) to: DirectoryId,
-    pub(super) signals: Signals,
+    pub(super) signals: MoveSignals,
 }
 
-impl Move {
+impl MoveTask {
     pub(super) async fn run(self) {
         let tp = self.replica.tp();
         match self.fill_and_swap().await {
-            MoveEnd::Moved | MoveEnd::Called => {}
+            MoveEnd::Moved | MoveEnd::Cancelled => {}
             MoveEnd::Refused(code) => {
                 tracing::warn!(%tp, %code, "the controller does not want the replica to move");
                 self.drop_future().await;
@@ -93,20 +93,20 @@ impl Move {
         loop {
             let turn = tokio::select! {
                 biased;
-                () = self.signals.cancel.cancelled() => return MoveEnd::Called,
+                () = self.signals.cancel.cancelled() => return MoveEnd::Cancelled,
                 turn = self.manager.moves.turns.acquire() => turn,
             };
             let Ok(turn) = turn else {
-                return MoveEnd::Called;
+                return MoveEnd::Cancelled;
             };
             // Other moves can use the permit during the pause.
             let pause = match self.fill(&mut unsynced).await {
-                Ok(Ok(())) if self.signals.cancel.is_cancelled() => return MoveEnd::Called,
+                Ok(Ok(())) if self.signals.cancel.is_cancelled() => return MoveEnd::Cancelled,
                 Ok(Ok(())) => match self.swap().await {
                     Some(end) => return end,
-                    None => ASK_AGAIN,
+                    None => ASSIGN_RETRY_DELAY,
                 },
-                Ok(Err(error)) if error.may_pass() => {
+                Ok(Err(error)) if error.is_retriable() => {
                     tracing::warn!(tp = %self.replica.tp(), %error, "the replica's move pauses");
                     PAUSE
                 }
@@ -124,7 +124,7 @@ impl Move {
             if let Some(full) = self.future.full_disk() {
                 return Ok(Err(MoveError::Full(full)));
             }
-            self.keep_to_rate().await;
+            self.wait_for_throttle().await;
             if self.signals.cancel.is_cancelled() {
                 return Ok(Ok(()));
             }
@@ -143,32 +143,32 @@ impl Move {
             if flush {
                 *unsynced = 0;
             }
-            if let Progress::Copied { bytes, .. } = progress {
+            if let CopyProgress::Copied { bytes, .. } = progress {
                 self.manager.moves.copied(bytes);
             }
             match progress {
-                Progress::Copied {
+                CopyProgress::Copied {
                     whole_chunk: true, ..
                 } => *unsynced += 1,
-                Progress::Cut => {}
+                CopyProgress::Truncated => {}
                 // Flush once more. Few records arrive during that flush.
-                Progress::Copied { .. } | Progress::Same if *unsynced > 0 => {
+                CopyProgress::Copied { .. } | CopyProgress::Same if *unsynced > 0 => {
                     *unsynced = CHUNKS_PER_FLUSH;
                 }
-                Progress::Copied { .. } | Progress::Same => return Ok(Ok(())),
+                CopyProgress::Copied { .. } | CopyProgress::Same => return Ok(Ok(())),
             }
         }
     }
 
     /// Waits until the rate limit allows another chunk, or until the move is cancelled. The wait comes before each
     /// chunk and not after the last one, which leaves less to copy while the replica is paused.
-    async fn keep_to_rate(&self) {
+    async fn wait_for_throttle(&self) {
         while !self.signals.cancel.is_cancelled() {
             let owed = self.manager.moves.throttle.owed(Instant::now().into_std());
             if owed.is_zero() {
                 return;
             }
-            self.pause(owed.min(RATE_LOOK)).await;
+            self.pause(owed.min(THROTTLE_CHECK_INTERVAL)).await;
         }
     }
 
@@ -183,18 +183,18 @@ impl Move {
     async fn swap(&self) -> Option<MoveEnd> {
         let tp = self.replica.tp();
         // Keep the reconciler from reporting the old directory while this task reports the new one.
-        if !self.manager.telling.lock().insert(tp) {
+        if !self.manager.reporting_directory.lock().insert(tp) {
             return None;
         }
-        let end = self.swap_at_rest().await;
-        self.manager.telling.lock().remove(&tp);
+        let end = self.swap_while_paused().await;
+        self.manager.reporting_directory.lock().remove(&tp);
         end
     }
 
-    async fn swap_at_rest(&self) -> Option<MoveEnd> {
+    async fn swap_while_paused(&self) -> Option<MoveEnd> {
         let tp = self.replica.tp();
         let Ok(hold) = self.replica.hold().await else {
-            return Some(MoveEnd::Called);
+            return Some(MoveEnd::Cancelled);
         };
         if self.replica.is_failed() || self.replica.is_unassigned() {
             return None;
@@ -205,28 +205,28 @@ impl Move {
         let before = Arc::clone(&current);
         match shared.reads.run(move || settle(&current, &future)).await {
             Ok(Ok(copied)) => self.manager.moves.copied(copied),
-            Ok(Err(error)) if error.may_pass() => return None,
+            Ok(Err(error)) if error.is_retriable() => return None,
             Ok(Err(error)) => return Some(MoveEnd::Failed(error)),
             Err(_busy) => return None,
         }
         if self.signals.cancel.is_cancelled() {
-            return Some(MoveEnd::Called);
+            return Some(MoveEnd::Cancelled);
         }
         let from = shared.logs.directory_of(tp)?;
         match self.assign(self.to).await {
-            Assigned::Yes => {}
-            Assigned::Rejected(code) => return Some(MoveEnd::Refused(code)),
+            AssignOutcome::Yes => {}
+            AssignOutcome::Rejected(code) => return Some(MoveEnd::Refused(code)),
             // An earlier attempt may have been committed. The future log may go once the metadata names the old directory.
-            Assigned::RejectedAfterUnknown(code) if self.assign(from).await == Assigned::Yes => {
+            AssignOutcome::RejectedAfterUnknown(code) if self.assign(from).await == AssignOutcome::Yes => {
                 return Some(MoveEnd::Refused(code));
             }
-            Assigned::RejectedAfterUnknown(_) | Assigned::Unknown => {
+            AssignOutcome::RejectedAfterUnknown(_) | AssignOutcome::Unknown => {
                 // It is unknown which directory the metadata names. Neither log may be appended to until the next start
                 // has resolved that.
                 if !self.signals.abandon.is_cancelled() {
                     self.replica.storage_failed();
                 }
-                return Some(MoveEnd::Called);
+                return Some(MoveEnd::Cancelled);
             }
         }
         let logs = Arc::clone(&shared.logs);
@@ -243,41 +243,43 @@ impl Move {
             Ok(Err(error)) => {
                 // If the old directory has failed, it is unknown whether its log was renamed. The future log has all
                 // records and the metadata still names its directory, so the next start uses whichever log it finds.
-                if before.has_failed() || self.assign(from).await != Assigned::Yes {
+                if before.has_failed() || self.assign(from).await != AssignOutcome::Yes {
                     self.replica.storage_failed();
                 }
                 Some(MoveEnd::Failed(error.into()))
             }
             Err(_stopping) => {
                 self.replica.storage_failed();
-                Some(MoveEnd::Called)
+                Some(MoveEnd::Cancelled)
             }
         }
     }
 
     /// Asks the controller to record the replica's directory, and retries until it responds.
-    async fn assign(&self, directory: DirectoryId) -> Assigned {
+    async fn assign(&self, directory: DirectoryId) -> AssignOutcome {
         let Some(channel) = self.manager.shared.directory_channel() else {
-            return Assigned::Yes;
+            return AssignOutcome::Yes;
         };
         let mut is_retry = false;
         let (stop, abandon) = (&self.manager.stop, &self.signals.abandon);
         loop {
             let noted = tokio::select! {
-                () = stop.cancelled() => return Assigned::Unknown,
-                () = abandon.cancelled() => return Assigned::Unknown,
+                () = stop.cancelled() => return AssignOutcome::Unknown,
+                () = abandon.cancelled() => return AssignOutcome::Unknown,
                 noted = channel.assign(self.replica.tp(), directory) => noted,
             };
             match noted {
-                Ok(()) => return Assigned::Yes,
-                Err(AssignError::Refused(code)) if is_retry => return Assigned::RejectedAfterUnknown(code),
-                Err(AssignError::Refused(code)) => return Assigned::Rejected(code),
+                Ok(()) => return AssignOutcome::Yes,
+                Err(AssignError::Refused(code)) if is_retry => {
+                    return AssignOutcome::RejectedAfterUnknown(code);
+                }
+                Err(AssignError::Refused(code)) => return AssignOutcome::Rejected(code),
                 Err(AssignError::Unknown) => is_retry = true,
             }
             tokio::select! {
-                () = stop.cancelled() => return Assigned::Unknown,
-                () = abandon.cancelled() => return Assigned::Unknown,
-                () = tokio::time::sleep(ASK_AGAIN) => {}
+                () = stop.cancelled() => return AssignOutcome::Unknown,
+                () = abandon.cancelled() => return AssignOutcome::Unknown,
+                () = tokio::time::sleep(ASSIGN_RETRY_DELAY) => {}
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use protocol::TopicPartition;
 
-use super::super::{Hosted, ReplicaManager};
+use super::super::{HostedReplica, ReplicaManager};
 
 impl ReplicaManager {
     /// Reconciles the offline replicas among `recovered`, whose logs are usable again. Watchers of
@@ -16,14 +16,14 @@ impl ReplicaManager {
         };
         let offline: Vec<TopicPartition> = {
             let hosted = self.partitions.read();
-            let is_offline = |tp: &TopicPartition| matches!(hosted.get(tp), Some(Hosted::Offline));
+            let is_offline = |tp: &TopicPartition| matches!(hosted.get(tp), Some(HostedReplica::Offline));
             recovered.into_iter().filter(is_offline).collect()
         };
         let image = self.shared.image.load_full();
-        self.bring_all_in_line(&offline, &image, my_epoch, lease).await;
+        self.reconcile_replicas(&offline, &image, my_epoch, lease).await;
         let back = {
             let hosted = self.partitions.read();
-            let is_back = |tp: &&TopicPartition| matches!(hosted.get(tp), Some(Hosted::Online(_)));
+            let is_back = |tp: &&TopicPartition| matches!(hosted.get(tp), Some(HostedReplica::Online(_)));
             offline.iter().filter(is_back).count()
         };
         if back > 0 {

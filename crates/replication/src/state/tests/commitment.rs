@@ -3,8 +3,8 @@
 use protocol::{BrokerEpoch, DirectoryId, LeaderEpoch, Offset};
 
 use super::{Cluster, LAG_MAX, ME, Replica, THREE, TWO, epoch_of, log, record};
-use crate::state::{Assignment, Facts, PartitionState};
-use crate::{Now, ReadRefused, RoleError};
+use crate::state::{Assignment, EventContext, PartitionState};
+use crate::{Now, PartitionReadError, RoleError};
 
 #[test]
 fn a_sole_replica_commits_what_is_durable() {
@@ -20,7 +20,7 @@ fn a_sole_replica_commits_what_is_durable() {
         may_lead: true,
         min_isr: 2,
     };
-    let facts = |log| Facts {
+    let facts = |log| EventContext {
         log,
         brokers: &cluster,
         now: Now(0),
@@ -81,7 +81,7 @@ fn a_new_leader_does_not_name_an_end_before_its_epoch_is_committed() {
     let mut replica = Replica::leading(10, &[1, 2]);
     assert_eq!(
         replica.state.settled_high_watermark(None),
-        Err(ReadRefused::NotAvailable)
+        Err(PartitionReadError::NotAvailable)
     );
     replica.ack(TWO, 10);
     assert_eq!(replica.state.settled_high_watermark(None), Ok(Offset(10)));
@@ -114,7 +114,7 @@ fn falling_below_min_isr_is_told_once() {
 fn a_follower_takes_the_leaders_high_watermark_as_far_as_it_has_the_records() {
     let view = log(10, 10);
     let cluster = Cluster::default();
-    let facts = |log| Facts {
+    let facts = |log| EventContext {
         log,
         brokers: &cluster,
         now: Now(0),
@@ -144,7 +144,7 @@ fn a_follower_takes_the_leaders_high_watermark_as_far_as_it_has_the_records() {
     );
     assert_eq!(
         state.check_read(Offset(21), None, true, log(20, 20)),
-        Err(ReadRefused::NotAvailable),
+        Err(PartitionReadError::NotAvailable),
         "never out of range: the leader may have it"
     );
     assert_eq!(

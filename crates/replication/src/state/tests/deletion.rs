@@ -3,22 +3,22 @@
 use protocol::{LeaderEpoch, Offset};
 
 use super::{Replica, THREE, TWO, epoch_of};
-use crate::state::Facts;
-use crate::{FollowerCondition, FollowerFetch, Position, RoleError};
+use crate::state::EventContext;
+use crate::{FollowerFetch, FollowerStatus, LogPosition, RoleError};
 
 impl Replica {
     /// A follower at the log's end has deleted everything below `start`.
     fn deleted(&mut self, from: protocol::BrokerId, start: i64) {
         let fetch = FollowerFetch {
             leader_epoch: LeaderEpoch(5),
-            position: Position {
+            position: LogPosition {
                 last_epoch: Some(LeaderEpoch(4)),
                 log_end: self.log.end,
                 durable: self.log.end,
                 log_start: Offset(start),
             },
         };
-        let facts = Facts {
+        let facts = EventContext {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -29,7 +29,7 @@ impl Replica {
     }
 
     fn low_watermark(&self) -> Result<Offset, RoleError> {
-        self.state.low_watermark(&Facts {
+        self.state.low_watermark(&EventContext {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -73,12 +73,12 @@ fn a_follower_that_does_not_tell_is_not_waited_for() {
     replica.log.start = Offset(6);
     replica.deleted(THREE, 6);
     replica.deleted(TWO, 0);
-    let silent = FollowerCondition {
+    let silent = FollowerStatus {
         lacks_room: false,
         tells_log_start: false,
         can_leave_elr: false,
     };
-    let facts = Facts {
+    let facts = EventContext {
         log: replica.log,
         brokers: &replica.cluster,
         now: replica.now,

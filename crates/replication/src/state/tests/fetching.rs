@@ -4,22 +4,22 @@ use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 
 use super::{Replica, TWO, epoch_of};
 use crate::state::Effects;
-use crate::{FetchRefused, FetchVerdict, RoleError};
+use crate::{FetchVerdict, FollowerFetchError, RoleError};
 
 #[test]
 fn fetches_of_another_epoch_are_refused() {
     let mut replica = Replica::leading(10, &[1, 2]);
     assert!(matches!(
         replica.fetch_in(TWO, epoch_of(TWO), 4, Some(4), 10, 10),
-        Err(FetchRefused::Role(RoleError::Fenced { .. }))
+        Err(FollowerFetchError::Role(RoleError::Fenced { .. }))
     ));
     assert!(matches!(
         replica.fetch_in(TWO, epoch_of(TWO), 6, Some(4), 10, 10),
-        Err(FetchRefused::Role(RoleError::UnknownEpoch { .. }))
+        Err(FollowerFetchError::Role(RoleError::UnknownEpoch { .. }))
     ));
     assert!(matches!(
         replica.fetch_in(BrokerId(8), BrokerEpoch(80), 5, Some(4), 10, 10),
-        Err(FetchRefused::NotReplica(_))
+        Err(FollowerFetchError::NotReplica(_))
     ));
 }
 
@@ -56,7 +56,7 @@ fn a_log_that_ends_before_the_leaders_start_begins_anew() {
     replica.state.on_log_start(Offset(6));
     assert_eq!(
         replica.fetch_in(TWO, epoch_of(TWO), 5, None, 0, 0),
-        Err(FetchRefused::OutOfRange {
+        Err(FollowerFetchError::OutOfRange {
             log_end: Offset(0),
             log_start: Offset(6)
         })

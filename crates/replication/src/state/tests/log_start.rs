@@ -3,7 +3,7 @@
 use protocol::{LeaderEpoch, Offset};
 
 use super::{Epochs, ME, RESET, Replica, THREE, TWO, record};
-use crate::{Effects, Facts, FetchRefused, FetchVerdict, FollowerCondition};
+use crate::{Effects, EventContext, FetchVerdict, FollowerFetchError, FollowerStatus};
 
 #[test]
 fn a_follower_that_lacks_the_start_of_the_log_is_reset_and_does_not_join() {
@@ -34,12 +34,12 @@ fn with_eligible_follower(can_leave_elr: bool) -> Replica {
     let mut with_elr = record(Some(ME), 5, 8, &[1]);
     with_elr.elr = vec![TWO];
     replica.apply(&with_elr);
-    let condition = FollowerCondition {
+    let condition = FollowerStatus {
         lacks_room: false,
         tells_log_start: true,
         can_leave_elr,
     };
-    let facts = Facts {
+    let facts = EventContext {
         log: replica.log,
         brokers: &replica.cluster,
         now: replica.now,
@@ -57,7 +57,7 @@ fn an_eligible_replica_that_lacks_the_start_is_reset_only_after_it_has_left_the_
     let mut replica = with_eligible_follower(true);
     assert_eq!(
         replica.try_fetch_holding(TWO, 6, 10),
-        Err(FetchRefused::IncompleteLog)
+        Err(FollowerFetchError::IncompleteLog)
     );
     replica.apply(&record(Some(ME), 5, 9, &[1]));
     assert_eq!(replica.fetch_holding(TWO, 6, 10).0, RESET);

@@ -6,7 +6,7 @@ use protocol::{BrokerEpoch, ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
 
 use super::{ME, Replica, THREE, TWO, epoch_of, record};
 use crate::state::IsrState;
-use crate::{AlterIsr, FetchRefused, IsrError};
+use crate::{AlterIsr, FollowerFetchError, IsrError};
 
 #[test]
 fn a_follower_joins_when_durable_at_high_watermark_and_epoch_start() {
@@ -49,7 +49,7 @@ fn fenced_and_stale_brokers_do_not_join() {
     replica.cluster.epochs.insert(THREE, BrokerEpoch(99));
     assert_eq!(
         replica.fetch_in(THREE, epoch_of(THREE), 5, Some(4), 10, 10),
-        Err(FetchRefused::StaleBrokerEpoch {
+        Err(FollowerFetchError::StaleBrokerEpoch {
             asked: epoch_of(THREE),
             current: BrokerEpoch(99)
         })

@@ -3,7 +3,7 @@
 use protocol::{BrokerId, LeaderEpoch, Offset};
 
 use super::{ME, RESET, Replica, THREE, TWO, log, record};
-use crate::{CompactionProgress, Effects, Facts, FetchVerdict, RemovalBounds};
+use crate::{CompactionProgress, Effects, EventContext, FetchVerdict, RemovalBounds};
 
 impl Replica {
     fn compacted(&mut self, by: BrokerId, to: i64) -> Effects {
@@ -11,7 +11,7 @@ impl Replica {
             compacted_to: Offset(to),
             wanted: Offset(to),
         };
-        let facts = Facts {
+        let facts = EventContext {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,

@@ -3,7 +3,7 @@
 use protocol::{LeaderEpoch, Offset};
 
 use super::{Cluster, LAG_MAX, ME, Replica, TWO, epoch_of, log, record};
-use crate::state::{Assignment, Facts, PartitionState, Role, Transition};
+use crate::state::{Assignment, EventContext, PartitionState, Role, Transition};
 use crate::{Now, RoleError};
 
 #[test]
@@ -18,7 +18,7 @@ fn older_records_are_stale() {
 fn no_process_resumes_an_epoch_it_did_not_start() {
     let view = log(10, 10);
     let cluster = Cluster::default();
-    let facts = Facts {
+    let facts = EventContext {
         log: view,
         brokers: &cluster,
         now: Now(0),

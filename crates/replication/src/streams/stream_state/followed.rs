@@ -7,54 +7,54 @@ use protocol::batch::{BatchError, BatchHeader};
 use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration};
 use storage::{CompactionProgress, RemovalBounds};
 
-use super::work::Mend;
+use super::work::LogRepair;
 use crate::Now;
-use crate::exchange::Position;
-use crate::streams::wire::{Content, News};
+use crate::exchange::LogPosition;
+use crate::streams::wire::{PartitionUpdate, UpdateBody};
 
 /// The backoff after a rejected fetch. It doubles from the minimum up to the maximum.
-const REST_MIN: Duration = Duration::from_millis(20);
-const REST_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum SessionPhase {
     /// The next message opens a session.
     Starting,
     /// A session is open.
     Open,
     /// The session has ended. Appends in flight must finish first, because they move the position at which the next one
     /// starts.
-    Settling(After),
+    Draining(NextAction),
     /// The log is being truncated or restarted.
-    Mending,
+    Repairing,
     /// The session failed. The partition backs off until this time.
-    Resting(Now),
+    BackingOff(Now),
 }
 
 /// The action to take when a closed session's appends have finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum After {
+pub(super) enum NextAction {
     Start,
-    Rest,
-    Mend(Mend),
+    Backoff,
+    Repair(LogRepair),
     Move,
 }
 
 #[derive(Debug)]
-pub(super) struct Followed {
-    pub(super) phase: Phase,
+pub(super) struct FollowedPartition {
+    pub(super) phase: SessionPhase,
     pub(super) generation: StreamGeneration,
     pub(super) leader_epoch: LeaderEpoch,
     /// The log end offset after the appends in flight have finished.
     pub(super) expected: Offset,
     /// The position that was last reported to the leader.
-    pub(super) told: Position,
+    pub(super) reported: LogPosition,
     /// The disk status that was last reported to the leader.
     pub(super) lacks_room: bool,
     /// Whether the leader was asked to pause sending records.
     pub(super) paused: bool,
     /// The time at which to check whether the pause is over.
-    pub(super) looks_at: Option<Now>,
+    pub(super) recheck_at: Option<Now>,
     /// The last report of compaction to the leader.
     pub(super) compaction: CompactionProgress,
     /// The leader's latest bounds.
@@ -72,15 +72,15 @@ pub(super) struct Followed {
     pub(super) rest: Duration,
 }
 
-impl Followed {
+impl FollowedPartition {
     /// Creates the state of a partition whose session starts once no work is in flight for it.
     pub(super) fn new(leader_epoch: LeaderEpoch, generation: StreamGeneration) -> Self {
         Self {
-            phase: Phase::Settling(After::Start),
+            phase: SessionPhase::Draining(NextAction::Start),
             generation,
             leader_epoch,
             expected: Offset::ZERO,
-            told: Position {
+            reported: LogPosition {
                 last_epoch: None,
                 log_end: Offset::ZERO,
                 durable: Offset::ZERO,
@@ -88,7 +88,7 @@ impl Followed {
             },
             lacks_room: false,
             paused: false,
-            looks_at: None,
+            recheck_at: None,
             compaction: CompactionProgress::default(),
             removal: RemovalBounds::default(),
             applied_removal: None,
@@ -96,20 +96,20 @@ impl Followed {
             held: None,
             behind: true,
             diverged_at: None,
-            rest: REST_MIN,
+            rest: BACKOFF_MIN,
         }
     }
 
     /// Returns the current backoff, and doubles it for the next failure.
-    pub(super) fn next_rest(&mut self) -> Duration {
+    pub(super) fn next_backoff(&mut self) -> Duration {
         let rest = self.rest;
-        self.rest = (rest * 2).min(REST_MAX);
+        self.rest = (rest * 2).min(BACKOFF_MAX);
         rest
     }
 
     /// Resets the backoff and the divergence check after a successful append.
-    pub(super) fn went_well(&mut self) {
-        self.rest = REST_MIN;
+    pub(super) fn reset_backoff(&mut self) {
+        self.rest = BACKOFF_MIN;
         self.diverged_at = None;
     }
 
@@ -120,51 +120,53 @@ impl Followed {
 
     /// Whether the log is empty at an offset above the leader's log start, and provably not in sync. Leaders of
     /// older releases do not reset such a follower: they reject it until their log has passed it, and then accept it.
-    fn is_empty_above_leader_start(&self, news: &News) -> bool {
-        let is_out_of_sync = match news.content {
-            Content::Over(code) => code == ErrorCode::OffsetOutOfRange,
-            Content::Batches { .. } | Content::Positions => news.high_watermark > self.expected,
-            Content::Diverged { .. } => false,
+    fn is_empty_above_leader_start(&self, update: &PartitionUpdate) -> bool {
+        let is_out_of_sync = match update.content {
+            UpdateBody::Closed(code) => code == ErrorCode::OffsetOutOfRange,
+            UpdateBody::Batches { .. } | UpdateBody::Positions => update.high_watermark > self.expected,
+            UpdateBody::Diverged { .. } => false,
         };
-        is_out_of_sync && self.told.log_start == self.expected && news.log_start < self.expected
+        is_out_of_sync && self.reported.log_start == self.expected && update.log_start < self.expected
     }
 
     /// Validates an update of this session. If it cannot be applied, the error is the action to take after closing the
     /// session.
-    pub(super) fn judge(&mut self, news: &News) -> Result<(), After> {
-        if news.leader_epoch != self.leader_epoch {
-            return Err(After::Rest);
+    pub(super) fn validate(&mut self, update: &PartitionUpdate) -> Result<(), NextAction> {
+        if update.leader_epoch != self.leader_epoch {
+            return Err(NextAction::Backoff);
         }
-        if self.is_empty_above_leader_start(news) {
-            return Err(After::Mend(Mend::Truncate {
+        if self.is_empty_above_leader_start(update) {
+            return Err(NextAction::Repair(LogRepair::Truncate {
                 epoch: None,
-                end_offset: news.log_start,
+                end_offset: update.log_start,
             }));
         }
-        match &news.content {
-            Content::Over(ErrorCode::OffsetOutOfRange) if news.log_start > self.expected => {
-                return Err(After::Mend(Mend::Restart {
-                    log_start: news.log_start,
+        match &update.content {
+            UpdateBody::Closed(ErrorCode::OffsetOutOfRange) if update.log_start > self.expected => {
+                return Err(NextAction::Repair(LogRepair::Restart {
+                    log_start: update.log_start,
                 }));
             }
-            Content::Over(ErrorCode::IneligibleReplica) if news.log_start < self.told.log_start => {
-                return Err(After::Mend(Mend::LeaveElr));
+            UpdateBody::Closed(ErrorCode::IneligibleReplica)
+                if update.log_start < self.reported.log_start =>
+            {
+                return Err(NextAction::Repair(LogRepair::LeaveElr));
             }
-            Content::Over(_) => return Err(After::Rest),
-            &Content::Diverged { epoch, end_offset } => {
+            UpdateBody::Closed(_) => return Err(NextAction::Backoff),
+            &UpdateBody::Diverged { epoch, end_offset } => {
                 // A truncation that changed nothing would get the same response forever.
                 if self.diverged_at.replace(self.expected) == Some(self.expected) {
-                    return Err(After::Rest);
+                    return Err(NextAction::Backoff);
                 }
-                return Err(After::Mend(Mend::Truncate { epoch, end_offset }));
+                return Err(NextAction::Repair(LogRepair::Truncate { epoch, end_offset }));
             }
-            Content::Batches {
+            UpdateBody::Batches {
                 previous,
                 base,
                 batches,
             } => {
                 // The leader's log may start inside a batch; an empty log takes all of that batch.
-                let begins_inside = self.told.log_start == self.expected;
+                let begins_inside = self.reported.log_start == self.expected;
                 match batches_end(batches, *base) {
                     Ok(end)
                         if *previous == self.expected
@@ -173,13 +175,13 @@ impl Followed {
                     {
                         self.expected = end;
                     }
-                    _ => return Err(After::Rest),
+                    _ => return Err(NextAction::Backoff),
                 }
             }
-            Content::Positions => {}
+            UpdateBody::Positions => {}
         }
-        self.removal = news.removal;
-        self.behind = news.high_watermark > self.expected;
+        self.removal = update.removal;
+        self.behind = update.high_watermark > self.expected;
         Ok(())
     }
 }
@@ -206,10 +208,10 @@ mod tests {
     use super::*;
 
     /// Returns how a follower whose log is empty at offset 100 handles an update from a leader whose log starts at 0.
-    fn empty_follower_receives(content: Content, high_watermark: i64) -> Result<(), After> {
-        let mut followed = Followed::new(LeaderEpoch(1), StreamGeneration(1));
-        (followed.expected, followed.told.log_start) = (Offset(100), Offset(100));
-        followed.judge(&News {
+    fn empty_follower_receives(content: UpdateBody, high_watermark: i64) -> Result<(), NextAction> {
+        let mut followed = FollowedPartition::new(LeaderEpoch(1), StreamGeneration(1));
+        (followed.expected, followed.reported.log_start) = (Offset(100), Offset(100));
+        followed.validate(&PartitionUpdate {
             partition: TopicPartition::new(TopicId::random(), PartitionIndex(0)),
             generation: StreamGeneration(1),
             leader_epoch: LeaderEpoch(1),
@@ -222,23 +224,23 @@ mod tests {
 
     #[test]
     fn an_empty_follower_resets_itself_if_an_older_leader_does_not() {
-        let reset = Err(After::Mend(Mend::Truncate {
+        let reset = Err(NextAction::Repair(LogRepair::Truncate {
             epoch: None,
             end_offset: Offset::ZERO,
         }));
         assert_eq!(
-            empty_follower_receives(Content::Over(ErrorCode::OffsetOutOfRange), 10),
+            empty_follower_receives(UpdateBody::Closed(ErrorCode::OffsetOutOfRange), 10),
             reset
         );
-        assert_eq!(empty_follower_receives(Content::Positions, 150), reset);
+        assert_eq!(empty_follower_receives(UpdateBody::Positions, 150), reset);
         assert_eq!(
-            empty_follower_receives(Content::Positions, 100),
+            empty_follower_receives(UpdateBody::Positions, 100),
             Ok(()),
             "it may be in the ISR"
         );
         assert_eq!(
-            empty_follower_receives(Content::Over(ErrorCode::NotLeaderOrFollower), 0),
-            Err(After::Rest)
+            empty_follower_receives(UpdateBody::Closed(ErrorCode::NotLeaderOrFollower), 0),
+            Err(NextAction::Backoff)
         );
     }
 }

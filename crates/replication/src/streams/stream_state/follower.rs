@@ -7,12 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::{BrokerId, LeaderEpoch, StreamGeneration, TopicPartition};
 
-use super::followed::{After, Followed, Phase};
-use super::work::{AppendWork, FollowerView, Lane, MendWork, StreamMessage, Work};
+use super::followed::{FollowedPartition, NextAction, SessionPhase};
+use super::work::{AppendWork, FollowerView, Lane, LogOperation, RepairWork, StreamMessage};
 use crate::Now;
 use crate::exchange::FollowerFetch;
-use crate::streams::wire::{Content, Fetch, News};
-use crate::streams::{HEARTBEAT, SILENCE};
+use crate::streams::wire::{Fetch, PartitionUpdate, UpdateBody};
+use crate::streams::{HEARTBEAT, IDLE_TIMEOUT};
 
 /// The maximum number of fetches in one message, about 30 KiB. The leader counts only complete messages as a sign of
 /// life.
@@ -29,17 +29,17 @@ pub struct FollowerStream {
     leader: BrokerId,
     lane: Lane,
     window: u64,
-    partitions: BTreeMap<TopicPartition, Followed>,
+    partitions: BTreeMap<TopicPartition, FollowedPartition>,
     /// The number of log operations in flight for each partition. They outlive sessions and assignments.
-    under_way: BTreeMap<TopicPartition, u32>,
+    in_flight: BTreeMap<TopicPartition, u32>,
     /// The total size of the appends in flight.
     appending_bytes: u64,
-    tell: VecDeque<TopicPartition>,
+    to_report: VecDeque<TopicPartition>,
     stop: Vec<TopicPartition>,
-    resting: BTreeSet<(Now, TopicPartition)>,
+    backing_off: BTreeSet<(Now, TopicPartition)>,
     /// The partitions that are paused, ordered by when the pause is checked again.
     paused: BTreeSet<(Now, TopicPartition)>,
-    work: VecDeque<Work>,
+    work: VecDeque<LogOperation>,
     /// Partitions that go to the other lane after their next batch, or once the leader has nothing to send.
     moving: BTreeSet<TopicPartition>,
     moves: Vec<TopicPartition>,
@@ -60,11 +60,11 @@ impl FollowerStream {
             lane,
             window,
             partitions: BTreeMap::new(),
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             appending_bytes: 0,
-            tell: VecDeque::new(),
+            to_report: VecDeque::new(),
             stop: Vec::new(),
-            resting: BTreeSet::new(),
+            backing_off: BTreeSet::new(),
             paused: BTreeSet::new(),
             work: VecDeque::new(),
             moving: BTreeSet::new(),
@@ -90,7 +90,7 @@ impl FollowerStream {
     /// Starts following the partition in this epoch, from its current log position. Any earlier session is discarded.
     pub fn assign(&mut self, partition: TopicPartition, leader_epoch: LeaderEpoch) {
         self.forget(partition);
-        let followed = Followed::new(leader_epoch, StreamGeneration(self.generation));
+        let followed = FollowedPartition::new(leader_epoch, StreamGeneration(self.generation));
         self.partitions.insert(partition, followed);
         self.settle(partition, self.last_heard);
     }
@@ -108,7 +108,7 @@ impl FollowerStream {
     /// replica leave and rejoin the ISR, and would never arrive if each of those changes moved it at once.
     pub fn set_moving(&mut self, partition: TopicPartition, is_moving: bool, now: Now) {
         match self.partitions.get(&partition).map(|followed| followed.phase) {
-            Some(Phase::Starting) if is_moving => self.close(partition, After::Move, now),
+            Some(SessionPhase::Starting) if is_moving => self.close(partition, NextAction::Move, now),
             Some(_) if is_moving => {
                 self.moving.insert(partition);
             }
@@ -123,21 +123,21 @@ impl FollowerStream {
         let is_open = |partition: &TopicPartition| {
             self.partitions
                 .get(partition)
-                .is_some_and(|followed| followed.phase == Phase::Open)
+                .is_some_and(|followed| followed.phase == SessionPhase::Open)
         };
         for partition in self.moving.iter().copied().filter(is_open).collect::<Vec<_>>() {
-            self.close(partition, After::Move, now);
+            self.close(partition, NextAction::Move, now);
         }
     }
 
     fn forget(&mut self, partition: TopicPartition) -> bool {
         self.moving.remove(&partition);
         match self.partitions.remove(&partition) {
-            Some(Followed {
-                phase: Phase::Resting(until),
+            Some(FollowedPartition {
+                phase: SessionPhase::BackingOff(until),
                 ..
             }) => {
-                self.resting.remove(&(until, partition));
+                self.backing_off.remove(&(until, partition));
                 true
             }
             other => other.is_some(),
@@ -156,8 +156,8 @@ impl FollowerStream {
             let Some(followed) = self.partitions.get_mut(&partition) else {
                 continue;
             };
-            if followed.phase == Phase::Open {
-                followed.phase = Phase::Settling(After::Start);
+            if followed.phase == SessionPhase::Open {
+                followed.phase = SessionPhase::Draining(NextAction::Start);
                 self.settle(partition, now);
             }
         }
@@ -169,31 +169,30 @@ impl FollowerStream {
     }
 
     /// Records that data has arrived from the leader.
-    pub fn on_heard(&mut self, now: Now) {
+    pub fn on_leader_activity(&mut self, now: Now) {
         self.last_heard = self.last_heard.max(now);
     }
 
     /// Whether the leader has been silent for too long.
     pub fn is_silent(&self, now: Now) -> bool {
-        now.since(self.last_heard) >= SILENCE
+        now.since(self.last_heard) >= IDLE_TIMEOUT
     }
 
     /// Handles an update from the leader. The resulting log operations are available from
     /// [`FollowerStream::take_work`].
-    pub fn on_news(&mut self, news: News, now: Now) {
-        let bytes = news.batch_bytes() as u64;
-        let partition = news.partition;
-        let current = self
-            .partitions
-            .get_mut(&partition)
-            .filter(|followed| followed.phase == Phase::Open && followed.generation == news.generation);
+    pub fn on_update(&mut self, update: PartitionUpdate, now: Now) {
+        let bytes = update.batch_bytes() as u64;
+        let partition = update.partition;
+        let current = self.partitions.get_mut(&partition).filter(|followed| {
+            followed.phase == SessionPhase::Open && followed.generation == update.generation
+        });
         let Some(followed) = current else {
             self.returned += bytes;
             return;
         };
-        let after = match followed.judge(&news) {
+        let after = match followed.validate(&update) {
             Ok(()) => {
-                self.receive(news);
+                self.receive(update);
                 return;
             }
             Err(after) => after,
@@ -203,18 +202,18 @@ impl FollowerStream {
     }
 
     /// Applies an update that has passed validation.
-    fn receive(&mut self, news: News) {
-        let partition = news.partition;
+    fn receive(&mut self, update: PartitionUpdate) {
+        let partition = update.partition;
         let Some(followed) = self.partitions.get_mut(&partition) else {
             return;
         };
-        let (previous, batches) = match news.content {
-            Content::Batches {
+        let (previous, batches) = match update.content {
+            UpdateBody::Batches {
                 previous, batches, ..
             } => (previous, batches),
             // An update without batches waits for the earlier appends. Only the latest one is kept.
-            _ if self.under_way.contains_key(&partition) => {
-                followed.held = Some((news.high_watermark, news.log_start));
+            _ if self.in_flight.contains_key(&partition) => {
+                followed.held = Some((update.high_watermark, update.log_start));
                 return;
             }
             _ => (followed.expected, Bytes::new()),
@@ -222,21 +221,21 @@ impl FollowerStream {
         followed.held = None;
         let append = AppendWork {
             partition,
-            generation: news.generation,
+            generation: update.generation,
             leader_epoch: followed.leader_epoch,
             previous,
             batches,
-            high_watermark: news.high_watermark,
-            log_start: news.log_start,
+            high_watermark: update.high_watermark,
+            log_start: update.log_start,
             removal: followed.take_removal(),
         };
         self.begin(append);
     }
 
     fn begin(&mut self, append: AppendWork) {
-        *self.under_way.entry(append.partition).or_insert(0) += 1;
+        *self.in_flight.entry(append.partition).or_insert(0) += 1;
         self.appending_bytes += append.batches.len() as u64;
-        self.work.push_back(Work::Append(append));
+        self.work.push_back(LogOperation::Append(append));
     }
 
     /// Handles a finished append. If `appended` is true, the batches are in the log but may not be durable. `bytes` is
@@ -256,19 +255,19 @@ impl FollowerStream {
             return;
         };
         match followed.phase {
-            Phase::Settling(_) if last => self.settle(partition, now),
-            Phase::Open if followed.generation == generation => {
+            SessionPhase::Draining(_) if last => self.settle(partition, now),
+            SessionPhase::Open if followed.generation == generation => {
                 if !appended {
-                    self.close(partition, After::Rest, now);
+                    self.close(partition, NextAction::Backoff, now);
                     return;
                 }
-                followed.went_well();
+                followed.reset_backoff();
                 // A replica without disk space cannot join the ISR, and its records must not delay those of in-sync
                 // replicas.
                 let has_caught_up =
                     last && self.lane == Lane::CatchingUp && !followed.behind && !followed.lacks_room;
                 if has_caught_up || bytes > 0 && self.moving.contains(&partition) {
-                    self.close(partition, After::Move, now);
+                    self.close(partition, NextAction::Move, now);
                     return;
                 }
                 let held = if last { followed.held.take() } else { None };
@@ -293,23 +292,27 @@ impl FollowerStream {
 
     /// Counts a log operation as finished, and returns whether it was the partition's last one.
     fn ended(&mut self, partition: TopicPartition) -> bool {
-        match self.under_way.get_mut(&partition) {
+        match self.in_flight.get_mut(&partition) {
             Some(count) if *count > 1 => {
                 *count -= 1;
                 false
             }
-            _ => self.under_way.remove(&partition).is_some(),
+            _ => self.in_flight.remove(&partition).is_some(),
         }
     }
 
     /// Handles a finished truncation or restart.
-    pub fn on_mended(&mut self, partition: TopicPartition, mended: bool, now: Now) {
+    pub fn on_repaired(&mut self, partition: TopicPartition, repaired: bool, now: Now) {
         self.ended(partition);
         if let Some(followed) = self.partitions.get_mut(&partition) {
-            if followed.phase == Phase::Mending {
-                followed.phase = Phase::Settling(if mended { After::Start } else { After::Rest });
+            if followed.phase == SessionPhase::Repairing {
+                followed.phase = SessionPhase::Draining(if repaired {
+                    NextAction::Start
+                } else {
+                    NextAction::Backoff
+                });
             }
-            if !mended {
+            if !repaired {
                 // The truncation failed, perhaps for lack of space, so allow a retry at the same offset.
                 followed.diverged_at = None;
             }
@@ -321,11 +324,11 @@ impl FollowerStream {
     /// Handles a change of the replica's durable offset, log start offset, compaction progress or disk status.
     pub fn on_progress(&mut self, partition: TopicPartition) {
         if let Some(followed) = self.partitions.get_mut(&partition)
-            && followed.phase == Phase::Open
+            && followed.phase == SessionPhase::Open
             && !followed.queued
         {
             followed.queued = true;
-            self.tell.push_back(partition);
+            self.to_report.push_back(partition);
         }
     }
 
@@ -334,37 +337,37 @@ impl FollowerStream {
         while let Some(&(at, partition)) = self.paused.first().filter(|(at, _)| *at <= now) {
             self.paused.pop_first();
             if let Some(followed) = self.partitions.get_mut(&partition)
-                && followed.looks_at == Some(at)
+                && followed.recheck_at == Some(at)
             {
-                followed.looks_at = None;
+                followed.recheck_at = None;
                 self.on_progress(partition);
             }
         }
-        while let Some(&(until, partition)) = self.resting.first() {
+        while let Some(&(until, partition)) = self.backing_off.first() {
             if until > now {
                 break;
             }
-            self.resting.pop_first();
+            self.backing_off.pop_first();
             if let Some(followed) = self.partitions.get_mut(&partition)
-                && followed.phase == Phase::Resting(until)
+                && followed.phase == SessionPhase::BackingOff(until)
             {
-                followed.phase = Phase::Settling(After::Start);
+                followed.phase = SessionPhase::Draining(NextAction::Start);
                 self.settle(partition, now);
             }
         }
     }
 
     /// Returns the time of the next timer event. The heartbeat is left out if no message can be sent.
-    pub fn next_deadline(&self, can_speak: bool) -> Option<Now> {
-        let heartbeat = can_speak.then(|| self.last_heartbeat.after(HEARTBEAT));
-        let silence = self.connected.then(|| self.last_heard.after(SILENCE));
-        let rest = self.resting.first().map(|&(until, _)| until);
+    pub fn next_deadline(&self, can_send: bool) -> Option<Now> {
+        let heartbeat = can_send.then(|| self.last_heartbeat.after(HEARTBEAT));
+        let silence = self.connected.then(|| self.last_heard.after(IDLE_TIMEOUT));
+        let rest = self.backing_off.first().map(|&(until, _)| until);
         let paused = self.paused.first().map(|&(until, _)| until);
         [heartbeat, silence, rest, paused].into_iter().flatten().min()
     }
 
     /// Returns the next log operation.
-    pub fn take_work(&mut self) -> Option<Work> {
+    pub fn take_work(&mut self) -> Option<LogOperation> {
         self.work.pop_front()
     }
 
@@ -381,7 +384,7 @@ impl FollowerStream {
             ..Default::default()
         };
         while message.fetches.len() < FETCHES_MAX {
-            let Some(partition) = self.tell.pop_front() else {
+            let Some(partition) = self.to_report.pop_front() else {
                 break;
             };
             message.fetches.extend(self.fetch(partition, now, view));
@@ -410,7 +413,7 @@ impl FollowerStream {
             .filter(|at| at.leader == self.leader && at.leader_epoch == followed.leader_epoch);
         let lacks_room = following.is_some_and(|at| at.lacks_room);
         let compaction = following.map(|at| at.compaction).unwrap_or_default();
-        let is_talking = matches!(followed.phase, Phase::Starting | Phase::Open);
+        let is_talking = matches!(followed.phase, SessionPhase::Starting | SessionPhase::Open);
         let pause = match self.lane {
             Lane::CatchingUp => view.paused_for(partition),
             // The disk is full and the replica is outside the ISR, so it moves to the other lane and pauses there.
@@ -420,44 +423,44 @@ impl FollowerStream {
                     && following.is_some_and(|at| !at.in_sync)
                     && !view.paused_for(partition).is_zero() =>
             {
-                self.close(partition, After::Move, now);
+                self.close(partition, NextAction::Move, now);
                 return None;
             }
             Lane::InSync => Duration::ZERO,
         };
         let paused = !pause.is_zero();
-        if paused && followed.looks_at.is_none() {
+        if paused && followed.recheck_at.is_none() {
             let at = now.after(pause);
-            followed.looks_at = Some(at);
+            followed.recheck_at = Some(at);
             self.paused.insert((at, partition));
         }
         match followed.phase {
-            Phase::Starting => {
+            SessionPhase::Starting => {
                 let Some(following) = following else {
                     // The role is changing. Wait for the next assignment or the next retry.
-                    self.close(partition, After::Rest, now);
+                    self.close(partition, NextAction::Backoff, now);
                     return None;
                 };
                 self.generation += 1;
                 followed.generation = StreamGeneration(self.generation);
-                followed.phase = Phase::Open;
+                followed.phase = SessionPhase::Open;
                 followed.expected = following.position.log_end;
                 followed.held = None;
                 followed.applied_removal = None;
                 followed.behind = true;
-                followed.told = following.position;
+                followed.reported = following.position;
             }
-            Phase::Open => {
-                let (position, told) = (following?.position, followed.told);
-                let news = position.durable > told.durable
-                    || position.log_start > told.log_start
+            SessionPhase::Open => {
+                let (position, reported) = (following?.position, followed.reported);
+                let has_changes = position.durable > reported.durable
+                    || position.log_start > reported.log_start
                     || lacks_room != followed.lacks_room
                     || paused != followed.paused
                     || compaction != followed.compaction;
-                if !news {
+                if !has_changes {
                     return None;
                 }
-                followed.told = position;
+                followed.reported = position;
             }
             _ => return None,
         }
@@ -469,7 +472,7 @@ impl FollowerStream {
             generation: followed.generation,
             fetch: FollowerFetch {
                 leader_epoch: followed.leader_epoch,
-                position: followed.told,
+                position: followed.reported,
             },
             lacks_room,
             paused,
@@ -478,47 +481,47 @@ impl FollowerStream {
     }
 
     /// Closes the session. The action `after` is taken once no append is in flight.
-    fn close(&mut self, partition: TopicPartition, after: After, now: Now) {
+    fn close(&mut self, partition: TopicPartition, after: NextAction, now: Now) {
         if let Some(followed) = self.partitions.get_mut(&partition) {
-            followed.phase = Phase::Settling(after);
+            followed.phase = SessionPhase::Draining(after);
             self.settle(partition, now);
         }
     }
 
     fn settle(&mut self, partition: TopicPartition, now: Now) {
-        if self.under_way.contains_key(&partition) {
+        if self.in_flight.contains_key(&partition) {
             return;
         }
         let Some(followed) = self.partitions.get_mut(&partition) else {
             return;
         };
-        let Phase::Settling(after) = followed.phase else {
+        let SessionPhase::Draining(after) = followed.phase else {
             return;
         };
-        let (leader_epoch, judged) = (followed.leader_epoch, followed.told);
+        let (leader_epoch, validated) = (followed.leader_epoch, followed.reported);
         match after {
-            After::Start => {
-                followed.phase = Phase::Starting;
+            NextAction::Start => {
+                followed.phase = SessionPhase::Starting;
                 if !std::mem::replace(&mut followed.queued, true) {
-                    self.tell.push_back(partition);
+                    self.to_report.push_back(partition);
                 }
             }
-            After::Rest => {
-                let until = now.after(followed.next_rest());
-                followed.phase = Phase::Resting(until);
-                self.resting.insert((until, partition));
+            NextAction::Backoff => {
+                let until = now.after(followed.next_backoff());
+                followed.phase = SessionPhase::BackingOff(until);
+                self.backing_off.insert((until, partition));
             }
-            After::Mend(mend) => {
-                followed.phase = Phase::Mending;
-                self.under_way.insert(partition, 1);
-                self.work.push_back(Work::Mend(MendWork {
+            NextAction::Repair(mend) => {
+                followed.phase = SessionPhase::Repairing;
+                self.in_flight.insert(partition, 1);
+                self.work.push_back(LogOperation::Repair(RepairWork {
                     partition,
                     leader_epoch,
-                    judged,
+                    validated,
                     mend,
                 }));
             }
-            After::Move => {
+            NextAction::Move => {
                 self.unassign(partition);
                 self.moves.push(partition);
             }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration, TopicPartition};
 use storage::{CompactionProgress, RemovalBounds};
 
-use crate::exchange::{FetchVerdict, FollowerFetch, Leading, ReplicaRead};
-use crate::streams::wire::{Content, Fetch, News};
+use crate::exchange::{FetchVerdict, FollowerFetch, LeaderOffsets, ReplicaRead};
+use crate::streams::wire::{Fetch, PartitionUpdate, UpdateBody};
 
 /// The maximum size of one read, unless its first batch is larger. After one read, it is the next partition's turn.
 pub(crate) const READ_BYTES: usize = 1 << 20;
@@ -24,7 +24,7 @@ pub trait LeaderView {
     fn fetch(&self, partition: TopicPartition, fetch: &FollowerFetch) -> Result<FetchVerdict, ErrorCode>;
 
     /// Handles the disk status in a follower's fetch, before the fetch itself.
-    fn hear_room(&self, partition: TopicPartition, leader_epoch: LeaderEpoch, lacks_room: bool);
+    fn on_disk_status(&self, partition: TopicPartition, leader_epoch: LeaderEpoch, lacks_room: bool);
 
     /// Handles the follower's compaction report, before the fetch that carries it.
     fn on_compaction(
@@ -36,7 +36,7 @@ pub trait LeaderView {
     }
 
     /// Returns the leader's offsets, all from the same leader epoch.
-    fn positions(&self, partition: TopicPartition) -> Result<Leading, ErrorCode>;
+    fn positions(&self, partition: TopicPartition) -> Result<LeaderOffsets, ErrorCode>;
 
     /// Returns how long the throttle delays the partition's records for this follower. Zero means no delay.
     fn throttled_for(&self, _partition: TopicPartition) -> Duration {
@@ -44,23 +44,23 @@ pub trait LeaderView {
     }
 
     /// Returns how many of the open sessions one heartbeat applies to. The sessions take turns.
-    fn share_of_heartbeat(&self, conversations: usize) -> usize {
-        conversations
+    fn share_of_heartbeat(&self, sessions: usize) -> usize {
+        sessions
     }
 }
 
 /// The next action that a leader's stream requests from its task.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum LeaderAction {
     /// Send this update to the follower.
-    Say(News),
+    SendUpdate(PartitionUpdate),
     /// Perform this read, and pass the result to [`LeaderStream::on_read`].
-    Read(ReadOrder),
+    Read(FollowerReadRequest),
 }
 
 /// A request to read batches for a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReadOrder {
+pub struct FollowerReadRequest {
     /// The partition.
     pub partition: TopicPartition,
     /// The generation of the session that the read is for.
@@ -74,7 +74,7 @@ pub struct ReadOrder {
 }
 
 #[derive(Debug)]
-struct Conversation {
+struct PartitionSession {
     generation: StreamGeneration,
     /// The latest fetch, which a heartbeat repeats.
     acked: FollowerFetch,
@@ -101,7 +101,7 @@ struct Conversation {
     /// Whether the partition is in the `throttled` list.
     throttled: bool,
     /// The high watermark and log start offset that were last sent to the follower.
-    told: Option<(Offset, Offset)>,
+    last_sent: Option<(Offset, Offset)>,
 }
 
 /// The leader's state machine for one stream.
@@ -115,7 +115,7 @@ pub struct LeaderStream {
     /// The bytes that may still be sent and are not reserved for a read. It is negative after a batch that was larger
     /// than the remaining credit.
     credit: i64,
-    conversations: BTreeMap<TopicPartition, Conversation>,
+    sessions: BTreeMap<TopicPartition, PartitionSession>,
     /// The partitions to serve, in order.
     ready: VecDeque<TopicPartition>,
     /// Partitions that have batches to send and wait for credit.
@@ -136,12 +136,12 @@ impl LeaderStream {
 
     /// Returns the partitions that have an open session.
     pub fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
-        self.conversations.keys().copied()
+        self.sessions.keys().copied()
     }
 
     /// Whether the partition has an open session.
     pub fn contains(&self, partition: TopicPartition) -> bool {
-        self.conversations.contains_key(&partition)
+        self.sessions.contains_key(&partition)
     }
 
     /// Adds credit that the follower has granted.
@@ -154,8 +154,8 @@ impl LeaderStream {
         self.credit = credit;
         if credit > 0 {
             for partition in std::mem::take(&mut self.starved) {
-                if let Some(conversation) = self.conversations.get_mut(&partition) {
-                    conversation.starved = false;
+                if let Some(session) = self.sessions.get_mut(&partition) {
+                    session.starved = false;
                 }
                 self.on_progress(partition);
             }
@@ -164,26 +164,26 @@ impl LeaderStream {
 
     /// Closes the session of a partition that the follower no longer follows on this stream.
     pub fn on_stop(&mut self, partition: TopicPartition) {
-        self.conversations.remove(&partition);
+        self.sessions.remove(&partition);
     }
 
     /// Handles a change of the partition's log, high watermark or role.
     pub fn on_progress(&mut self, partition: TopicPartition) {
-        if let Some(conversation) = self.conversations.get_mut(&partition) {
-            if conversation.reading {
-                conversation.moved = true;
-            } else if !conversation.queued {
-                conversation.queued = true;
+        if let Some(session) = self.sessions.get_mut(&partition) {
+            if session.reading {
+                session.moved = true;
+            } else if !session.queued {
+                session.queued = true;
                 self.ready.push_back(partition);
             }
         }
     }
 
     /// Handles a fetch. The first fetch of a generation opens a session, and later ones acknowledge.
-    pub fn on_fetch(&mut self, fetch: &Fetch, view: &dyn LeaderView) -> Option<News> {
+    pub fn on_fetch(&mut self, fetch: &Fetch, view: &dyn LeaderView) -> Option<PartitionUpdate> {
         let partition = fetch.partition;
         let mut opens = true;
-        if let Some(known) = self.conversations.get(&partition) {
+        if let Some(known) = self.sessions.get(&partition) {
             if fetch.generation < known.generation || (fetch.generation == known.generation && known.diverged)
             {
                 return None;
@@ -202,7 +202,7 @@ impl LeaderStream {
                 ));
             }
         }
-        let known = self.conversations.get_mut(&partition).filter(|_| !opens);
+        let known = self.sessions.get_mut(&partition).filter(|_| !opens);
         if known
             .as_ref()
             .is_none_or(|known| known.compaction != fetch.compaction)
@@ -212,13 +212,13 @@ impl LeaderStream {
         if known.is_none_or(|known| {
             std::mem::replace(&mut known.lacks_room, fetch.lacks_room) != fetch.lacks_room
         }) {
-            view.hear_room(partition, fetch.fetch.leader_epoch, fetch.lacks_room);
+            view.on_disk_status(partition, fetch.fetch.leader_epoch, fetch.lacks_room);
         }
-        let answer = self.judge(partition, fetch.generation, fetch.fetch, opens, view);
-        if let Some(conversation) = self.conversations.get_mut(&partition) {
-            conversation.lacks_room = fetch.lacks_room;
-            conversation.compaction = fetch.compaction;
-            if std::mem::replace(&mut conversation.paused, fetch.paused) && !fetch.paused {
+        let answer = self.validate_fetch(partition, fetch.generation, fetch.fetch, opens, view);
+        if let Some(session) = self.sessions.get_mut(&partition) {
+            session.lacks_room = fetch.lacks_room;
+            session.compaction = fetch.compaction;
+            if std::mem::replace(&mut session.paused, fetch.paused) && !fetch.paused {
                 self.on_progress(partition);
             }
         }
@@ -234,8 +234,8 @@ impl LeaderStream {
     /// Queues the throttled partitions again.
     pub fn resume(&mut self) {
         for partition in std::mem::take(&mut self.throttled) {
-            if let Some(conversation) = self.conversations.get_mut(&partition) {
-                conversation.throttled = false;
+            if let Some(session) = self.sessions.get_mut(&partition) {
+                session.throttled = false;
             }
             self.on_progress(partition);
         }
@@ -243,43 +243,43 @@ impl LeaderStream {
 
     /// Handles a heartbeat, which means that the follower's positions are unchanged. It repeats the last fetch of each
     /// session whose turn it is.
-    pub fn on_heartbeat(&mut self, view: &dyn LeaderView) -> Vec<News> {
+    pub fn on_heartbeat(&mut self, view: &dyn LeaderView) -> Vec<PartitionUpdate> {
         let from = self.repeated_to.map_or(Unbounded, Excluded);
         let mut waiting = self
-            .conversations
+            .sessions
             .range((from, Unbounded))
-            .filter(|(_, conversation)| !conversation.diverged)
-            .map(|(&partition, conversation)| (partition, conversation.generation, conversation.acked));
-        let share = view.share_of_heartbeat(self.conversations.len());
+            .filter(|(_, session)| !session.diverged)
+            .map(|(&partition, session)| (partition, session.generation, session.acked));
+        let share = view.share_of_heartbeat(self.sessions.len());
         let open: Vec<_> = waiting.by_ref().take(share).collect();
         let last = open.last().map(|&(partition, ..)| partition);
         self.repeated_to = waiting.next().and(last);
         open.into_iter()
             .filter_map(|(partition, generation, acked)| {
-                self.judge(partition, generation, acked, false, view)
+                self.validate_fetch(partition, generation, acked, false, view)
             })
             .collect()
     }
 
-    fn judge(
+    fn validate_fetch(
         &mut self,
         partition: TopicPartition,
         generation: StreamGeneration,
         fetch: FollowerFetch,
         opens: bool,
         view: &dyn LeaderView,
-    ) -> Option<News> {
+    ) -> Option<PartitionUpdate> {
         let (next, verdict) = match view.fetch(partition, &fetch) {
             Err(code) => return Some(self.end(partition, generation, &fetch, code, view)),
             Ok(FetchVerdict::Continue { next }) => (next, None),
             Ok(FetchVerdict::Diverged { epoch, end_offset }) => (
                 fetch.position.log_end,
-                Some(Content::Diverged { epoch, end_offset }),
+                Some(UpdateBody::Diverged { epoch, end_offset }),
             ),
         };
         let diverged = verdict.is_some();
         if opens {
-            let conversation = Conversation {
+            let session = PartitionSession {
                 generation,
                 acked: fetch,
                 lacks_room: false,
@@ -293,17 +293,17 @@ impl LeaderStream {
                 queued: !diverged,
                 starved: false,
                 throttled: false,
-                told: None,
+                last_sent: None,
             };
-            self.conversations.insert(partition, conversation);
+            self.sessions.insert(partition, session);
             if !diverged {
                 self.ready.push_back(partition);
             }
-        } else if let Some(conversation) = self.conversations.get_mut(&partition) {
-            conversation.acked = fetch;
-            conversation.diverged = diverged;
+        } else if let Some(session) = self.sessions.get_mut(&partition) {
+            session.acked = fetch;
+            session.diverged = diverged;
         }
-        verdict.map(|content| say(partition, generation, &fetch, content, view))
+        verdict.map(|content| build_update(partition, generation, &fetch, content, view))
     }
 
     fn end(
@@ -313,27 +313,27 @@ impl LeaderStream {
         fetch: &FollowerFetch,
         code: ErrorCode,
         view: &dyn LeaderView,
-    ) -> News {
-        self.conversations.remove(&partition);
-        say(partition, generation, fetch, Content::Over(code), view)
+    ) -> PartitionUpdate {
+        self.sessions.remove(&partition);
+        build_update(partition, generation, fetch, UpdateBody::Closed(code), view)
     }
 
     /// Returns the next action, or `None` until another event occurs. Reads may run concurrently.
-    pub fn next(&mut self, view: &dyn LeaderView) -> Option<Order> {
+    pub fn next(&mut self, view: &dyn LeaderView) -> Option<LeaderAction> {
         while let Some(partition) = self.ready.pop_front() {
-            let Some(conversation) = self.conversations.get_mut(&partition) else {
+            let Some(session) = self.sessions.get_mut(&partition) else {
                 continue;
             };
             // A partition is in the queue twice if its session was reopened while it was queued.
-            if !std::mem::take(&mut conversation.queued) || conversation.diverged {
+            if !std::mem::take(&mut session.queued) || session.diverged {
                 continue;
             }
-            if conversation.reading {
-                conversation.moved = true;
+            if session.reading {
+                session.moved = true;
                 continue;
             }
-            let generation = conversation.generation;
-            let fetch = conversation.acked;
+            let generation = session.generation;
+            let fetch = session.acked;
             let positions = match view.positions(partition) {
                 Ok(positions) if positions.leader_epoch == fetch.leader_epoch => positions,
                 Ok(positions) => {
@@ -342,14 +342,20 @@ impl LeaderStream {
                     } else {
                         ErrorCode::UnknownLeaderEpoch
                     };
-                    return Some(Order::Say(self.end(partition, generation, &fetch, code, view)));
+                    return Some(LeaderAction::SendUpdate(
+                        self.end(partition, generation, &fetch, code, view),
+                    ));
                 }
-                Err(code) => return Some(Order::Say(self.end(partition, generation, &fetch, code, view))),
+                Err(code) => {
+                    return Some(LeaderAction::SendUpdate(
+                        self.end(partition, generation, &fetch, code, view),
+                    ));
+                }
             };
-            if std::mem::replace(&mut conversation.removal, positions.removal) != positions.removal {
-                conversation.told = None;
+            if std::mem::replace(&mut session.removal, positions.removal) != positions.removal {
+                session.last_sent = None;
             }
-            let wanted = positions.log_end > conversation.next && !conversation.paused;
+            let wanted = positions.log_end > session.next && !session.paused;
             let may_read = wanted && self.credit > 0;
             let wait = if may_read {
                 view.throttled_for(partition)
@@ -359,35 +365,35 @@ impl LeaderStream {
             if may_read && wait.is_zero() {
                 let max_bytes = READ_BYTES.min(self.credit as usize);
                 self.credit -= max_bytes as i64;
-                conversation.reading = true;
-                conversation.moved = false;
-                return Some(Order::Read(ReadOrder {
+                session.reading = true;
+                session.moved = false;
+                return Some(LeaderAction::Read(FollowerReadRequest {
                     partition,
                     generation,
-                    from: conversation.next,
+                    from: session.next,
                     max_bytes,
                     leader_epoch: fetch.leader_epoch,
                 }));
             }
             if may_read {
                 self.wait = Some(self.wait.map_or(wait, |least| least.min(wait)));
-                if !std::mem::replace(&mut conversation.throttled, true) {
+                if !std::mem::replace(&mut session.throttled, true) {
                     self.throttled.push(partition);
                 }
-            } else if wanted && !std::mem::replace(&mut conversation.starved, true) {
+            } else if wanted && !std::mem::replace(&mut session.starved, true) {
                 self.starved.push_back(partition);
             }
-            let told = (positions.high_watermark, positions.log_start);
-            if conversation.told != Some(told) {
-                conversation.told = Some(told);
-                return Some(Order::Say(News {
+            let last_sent = (positions.high_watermark, positions.log_start);
+            if session.last_sent != Some(last_sent) {
+                session.last_sent = Some(last_sent);
+                return Some(LeaderAction::SendUpdate(PartitionUpdate {
                     partition,
                     generation,
                     leader_epoch: fetch.leader_epoch,
                     high_watermark: positions.high_watermark,
                     log_start: positions.log_start,
                     removal: positions.removal,
-                    content: Content::Positions,
+                    content: UpdateBody::Positions,
                 }));
             }
         }
@@ -397,21 +403,21 @@ impl LeaderStream {
     /// Handles a read's result, and returns the update to send if the session is still open.
     pub fn on_read(
         &mut self,
-        order: &ReadOrder,
+        order: &FollowerReadRequest,
         outcome: Result<ReplicaRead, ErrorCode>,
         view: &dyn LeaderView,
-    ) -> Option<News> {
+    ) -> Option<PartitionUpdate> {
         let promised = order.max_bytes as i64;
         let current = self
-            .conversations
+            .sessions
             .get_mut(&order.partition)
-            .filter(|conversation| conversation.generation == order.generation);
-        let Some(conversation) = current else {
+            .filter(|session| session.generation == order.generation);
+        let Some(session) = current else {
             self.set_credit(self.credit + promised);
             return None;
         };
-        conversation.reading = false;
-        let (fetch, removal) = (conversation.acked, conversation.removal);
+        session.reading = false;
+        let (fetch, removal) = (session.acked, session.removal);
         let read = match outcome {
             Ok(read) => read,
             Err(code) => {
@@ -420,17 +426,17 @@ impl LeaderStream {
             }
         };
         let sent = read.batches.len() as i64;
-        let told = (read.high_watermark, read.log_start);
-        let news = conversation.told != Some(told) || sent > 0;
-        conversation.told = Some(told);
-        conversation.next = conversation.next.max(read.next);
+        let last_sent = (read.high_watermark, read.log_start);
+        let has_changes = session.last_sent != Some(last_sent) || sent > 0;
+        session.last_sent = Some(last_sent);
+        session.next = session.next.max(read.next);
         // After an empty read, there is nothing to send until the partition changes.
-        if (sent > 0 || conversation.moved) && !conversation.queued {
-            conversation.queued = true;
+        if (sent > 0 || session.moved) && !session.queued {
+            session.queued = true;
             self.ready.push_back(order.partition);
         }
         self.set_credit(self.credit + promised - sent);
-        news.then_some(News {
+        has_changes.then_some(PartitionUpdate {
             partition: order.partition,
             generation: order.generation,
             leader_epoch: order.leader_epoch,
@@ -438,28 +444,28 @@ impl LeaderStream {
             log_start: read.log_start,
             removal,
             content: if sent > 0 {
-                Content::Batches {
+                UpdateBody::Batches {
                     previous: order.from,
                     base: read.base,
                     batches: read.batches,
                 }
             } else {
-                Content::Positions
+                UpdateBody::Positions
             },
         })
     }
 }
 
 /// Builds an update without batches. It carries the leader's offsets if they are available.
-fn say(
+fn build_update(
     partition: TopicPartition,
     generation: StreamGeneration,
     fetch: &FollowerFetch,
-    content: Content,
+    content: UpdateBody,
     view: &dyn LeaderView,
-) -> News {
+) -> PartitionUpdate {
     let positions = view.positions(partition).ok();
-    News {
+    PartitionUpdate {
         partition,
         generation,
         leader_epoch: fetch.leader_epoch,

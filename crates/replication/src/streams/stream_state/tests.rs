@@ -9,10 +9,10 @@ use proptest::prelude::*;
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use self::world::{ACTS, Act, Done, Models, Step, WINDOW, World, partition};
-use super::{Lane, LeaderView, Work};
+use super::{Lane, LeaderView, LogOperation};
 use crate::streams::model::Model;
-use crate::streams::wire::Content;
-use crate::{FetchVerdict, FollowerFetch, Leading, Now};
+use crate::streams::wire::UpdateBody;
+use crate::{FetchVerdict, FollowerFetch, LeaderOffsets, Now};
 
 fn act() -> impl Strategy<Value = Act> {
     prop_oneof![
@@ -76,15 +76,15 @@ fn deposed_while_reading(is_careless: bool) {
     let lane = Lane::InSync;
     let mut world = World::new(1, lane);
     world.with(0, |model| model.is_careless = is_careless);
-    let receive = [Act::Read, Act::ToFollower, Act::Work, Act::Done];
+    let receive = [Act::Read, Act::ToFollower, Act::LogOperation, Act::Done];
     world.step(&Step::Produce(0, 3));
-    world.on(lane, &[Act::Speak, Act::ToLeader, Act::Order]);
+    world.on(lane, &[Act::Speak, Act::ToLeader, Act::LeaderAction]);
     world.on(lane, &receive);
     world.with(0, |model| {
         assert_eq!((model.follower.len(), model.high_watermark), (3, 0));
     });
     world.step(&Step::Produce(0, 2));
-    world.on(lane, &[Act::Order]);
+    world.on(lane, &[Act::LeaderAction]);
     assert_eq!(
         world.stream(lane).reads.len(),
         1,
@@ -137,9 +137,12 @@ fn a_log_that_could_not_be_cut_once_is_cut_later() {
         partition: 0,
         lost: 5,
     });
-    let without_work = ACTS.into_iter().filter(|act| *act != Act::Work);
+    let without_work = ACTS.into_iter().filter(|act| *act != Act::LogOperation);
     let without_work: Vec<_> = without_work.collect();
-    while !matches!(world.stream(Lane::InSync).work.front(), Some(Work::Mend(_))) {
+    while !matches!(
+        world.stream(Lane::InSync).work.front(),
+        Some(LogOperation::Repair(_))
+    ) {
         assert!(world.now < Now(60_000), "the logs differ");
         world.on(Lane::InSync, &without_work);
         world.step(&Step::Pass(50));
@@ -173,10 +176,10 @@ fn the_high_watermark_is_told_without_credit() {
     world.on(lane, &[Act::Speak]);
     let first = world.stream(lane).to_leader.front_mut();
     first.expect("the first message opens").credit = 0;
-    world.on(lane, &[Act::ToLeader, Act::Order]);
+    world.on(lane, &[Act::ToLeader, Act::LeaderAction]);
     assert_eq!(world.stream(lane).to_follower.len(), 1, "the first positions");
     world.step(&Step::Produce(0, 1));
-    world.on(lane, &[Act::Order]);
+    world.on(lane, &[Act::LeaderAction]);
     let stream = world.stream(lane);
     assert!(
         stream.reads.is_empty() && stream.to_follower.len() == 1,
@@ -184,10 +187,10 @@ fn the_high_watermark_is_told_without_credit() {
     );
     world.with(0, |model| model.leader_start = 1);
     world.leader_progressed(partition(0));
-    world.on(lane, &[Act::Order]);
+    world.on(lane, &[Act::LeaderAction]);
     assert_eq!(world.stream(lane).to_follower.len(), 2, "positions are news");
     world.stream(lane).leader.on_credit(WINDOW);
-    world.on(lane, &[Act::Order]);
+    world.on(lane, &[Act::LeaderAction]);
     assert_eq!(world.stream(lane).reads.len(), 1, "credit brings the read");
 }
 
@@ -229,7 +232,7 @@ fn leaving_the_isr_does_not_discard_the_batch_in_transit() {
     let lane = Lane::InSync;
     let mut world = World::new(2, lane);
     world.step(&Step::Produce(0, 1));
-    world.on(lane, &[Act::Speak, Act::ToLeader, Act::Order, Act::Read]);
+    world.on(lane, &[Act::Speak, Act::ToLeader, Act::LeaderAction, Act::Read]);
     let (now, follower) = (world.now, &mut world.stream(lane).follower);
     follower.set_moving(partition(0), true, now);
     follower.set_moving(partition(1), true, now);
@@ -239,7 +242,7 @@ fn leaving_the_isr_does_not_discard_the_batch_in_transit() {
             !world.stream(lane).to_follower.is_empty(),
             "the batch was discarded"
         );
-        world.on(lane, &[Act::ToFollower, Act::Work, Act::Done]);
+        world.on(lane, &[Act::ToFollower, Act::LogOperation, Act::Done]);
     }
     let follower = &mut world.stream(lane).follower;
     assert_eq!(follower.len(), 1, "it moves once the batch is appended");
@@ -259,7 +262,7 @@ fn what_was_never_sent_cannot_be_acknowledged() {
     fetch.fetch.position.last_epoch = Some(LeaderEpoch::ZERO);
     let (stream, models) = world.stream_and_models(Lane::InSync);
     let answer = stream.leader.on_fetch(&fetch, models);
-    assert!(answer.is_some_and(|news| news.content == Content::Over(ErrorCode::InvalidRequest)));
+    assert!(answer.is_some_and(|update| update.content == UpdateBody::Closed(ErrorCode::InvalidRequest)));
     world.with(0, |model| assert_eq!(model.high_watermark, 0));
 }
 
@@ -276,8 +279,8 @@ fn a_replica_at_the_high_watermark_changes_its_lane_once() {
         &[
             Act::Speak,
             Act::ToLeader,
-            Act::Order,
-            Act::Order,
+            Act::LeaderAction,
+            Act::LeaderAction,
             Act::ToFollower,
             Act::Read,
         ],
@@ -288,17 +291,26 @@ fn a_replica_at_the_high_watermark_changes_its_lane_once() {
     world.on(
         lane,
         &[
-            Act::Order,
+            Act::LeaderAction,
             Act::Read,
             Act::ToFollower,
             Act::Reconnect,
-            Act::Work,
+            Act::LogOperation,
             Act::Done,
         ],
     );
     world.step(&Step::Produce(1, 5));
     world.step(&Step::Produce(2, 5));
-    world.on(lane, &[Act::Work, Act::Done, Act::Work, Act::Done, Act::Speak]);
+    world.on(
+        lane,
+        &[
+            Act::LogOperation,
+            Act::Done,
+            Act::LogOperation,
+            Act::Done,
+            Act::Speak,
+        ],
+    );
     world.step(&Step::Produce(0, 1));
     world.step(&Step::Flush(2));
     world.on(lane, &[Act::Speak]);
@@ -331,7 +343,7 @@ fn a_log_is_not_cut_by_an_answer_from_before_it_was_mended() {
     });
     world.on(Lane::InSync, &[Act::Command, Act::Speak, Act::ToLeader]);
     let answer = world.stream(Lane::InSync).to_follower.back();
-    assert!(answer.is_some_and(|news| matches!(news.content, Content::Diverged { .. })));
+    assert!(answer.is_some_and(|update| matches!(update.content, UpdateBody::Diverged { .. })));
 
     let lane = Lane::CatchingUp;
     world.step(&Step::Reassign(0, lane));
@@ -341,12 +353,12 @@ fn a_log_is_not_cut_by_an_answer_from_before_it_was_mended() {
         // The lane must acknowledge an append before it handles its completion, or it would release the replica too
         // early.
         let done: &[Act] = match world.stream(lane).done.front() {
-            Some(Done::Mended { .. }) => &[Act::Done],
+            Some(Done::Repaired { .. }) => &[Act::Done],
             _ => &[],
         };
         world.on(lane, done);
-        world.on(lane, &[Act::Speak, Act::ToLeader, Act::Order, Act::Read]);
-        world.on(lane, &[Act::ToFollower, Act::Work]);
+        world.on(lane, &[Act::Speak, Act::ToLeader, Act::LeaderAction, Act::Read]);
+        world.on(lane, &[Act::ToFollower, Act::LogOperation]);
         world.step(&Step::Pass(50));
     }
     world.step(&Step::Flush(0));
@@ -356,31 +368,31 @@ fn a_log_is_not_cut_by_an_answer_from_before_it_was_mended() {
     while !world.stream(Lane::InSync).to_follower.is_empty() {
         world.on(Lane::InSync, &[Act::ToFollower]);
     }
-    world.on(Lane::InSync, &[Act::Work, Act::Done]);
+    world.on(Lane::InSync, &[Act::LogOperation, Act::Done]);
     world.assert_invariants();
     world.settle();
     world.with(0, |model| assert!(model.is_settled()));
 }
 
 /// A view that records which partitions are fetched.
-struct Noting<'a>(&'a Models, RefCell<Vec<TopicPartition>>);
+struct RecordingView<'a>(&'a Models, RefCell<Vec<TopicPartition>>);
 
-impl LeaderView for Noting<'_> {
+impl LeaderView for RecordingView<'_> {
     fn fetch(&self, partition: TopicPartition, fetch: &FollowerFetch) -> Result<FetchVerdict, ErrorCode> {
         self.1.borrow_mut().push(partition);
         self.0.fetch(partition, fetch)
     }
 
-    fn hear_room(&self, partition: TopicPartition, leader_epoch: LeaderEpoch, lacks_room: bool) {
-        self.0.hear_room(partition, leader_epoch, lacks_room);
+    fn on_disk_status(&self, partition: TopicPartition, leader_epoch: LeaderEpoch, lacks_room: bool) {
+        self.0.on_disk_status(partition, leader_epoch, lacks_room);
     }
 
-    fn positions(&self, partition: TopicPartition) -> Result<Leading, ErrorCode> {
+    fn positions(&self, partition: TopicPartition) -> Result<LeaderOffsets, ErrorCode> {
         self.0.positions(partition)
     }
 
-    fn share_of_heartbeat(&self, conversations: usize) -> usize {
-        self.0.share_of_heartbeat(conversations)
+    fn share_of_heartbeat(&self, sessions: usize) -> usize {
+        self.0.share_of_heartbeat(sessions)
     }
 }
 
@@ -389,7 +401,7 @@ fn heartbeats_count_for_every_conversation_in_turn() {
     let mut world = World::new(5, Lane::InSync);
     world.settle();
     let mut leader = std::mem::take(&mut world.stream(Lane::InSync).leader);
-    let view = Noting(&world.models, RefCell::default());
+    let view = RecordingView(&world.models, RefCell::default());
     for heartbeats in [3, 2] {
         for _ in 0..heartbeats {
             assert_eq!(leader.on_heartbeat(&view), []);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset, StreamGeneration, TopicPartition};
 use storage::RemovalBounds;
 
-use crate::exchange::{Following, Position};
+use crate::exchange::{FollowerSnapshot, LogPosition};
 use crate::streams::wire::Fetch;
 
 /// One of the two streams from a follower to a leader. Replicas that are catching up have their own stream and credit,
@@ -40,7 +40,7 @@ impl Lane {
 /// The partitions that this broker follows, as a stream sees them.
 pub trait FollowerView {
     /// Returns the replica's current leader and log position, or `None` if it follows no leader.
-    fn following(&self, partition: TopicPartition) -> Option<Following>;
+    fn following(&self, partition: TopicPartition) -> Option<FollowerSnapshot>;
 
     /// Returns how long a replica that is catching up must pause, because it is throttled or its disk is full. Zero
     /// means no pause.
@@ -52,34 +52,34 @@ pub trait FollowerView {
 /// An operation on a follower's log. Operations on one partition must be started in the order in which they are
 /// returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Work {
+pub enum LogOperation {
     /// Append batches. Pass the result to [`FollowerStream::on_appended`](super::FollowerStream::on_appended).
     Append(AppendWork),
     /// Make the log consistent with the leader's. Pass the result to
-    /// [`FollowerStream::on_mended`](super::FollowerStream::on_mended).
-    Mend(MendWork),
+    /// [`FollowerStream::on_repaired`](super::FollowerStream::on_repaired).
+    Repair(RepairWork),
 }
 
 /// A request to repair a follower's log that cannot simply be appended to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MendWork {
+pub struct RepairWork {
     /// The partition.
     pub partition: TopicPartition,
     /// The epoch that must still be followed.
     pub leader_epoch: LeaderEpoch,
     /// The log position that the leader validated. A log is truncated only if it still ends there, because the other
     /// lane may have repaired it since and appended records that are now committed.
-    pub judged: Position,
+    pub validated: LogPosition,
     /// The repair to perform.
-    pub mend: Mend,
+    pub mend: LogRepair,
 }
 
 /// The way in which a follower's log is made consistent with the leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mend {
+pub enum LogRepair {
     /// Truncate the log to the highest offset at which both logs can still match.
     Truncate {
-        /// The leader's epoch, as in [`Content::Diverged`](crate::streams::wire::Content::Diverged).
+        /// The leader's epoch, as in [`UpdateBody::Diverged`](crate::streams::wire::UpdateBody::Diverged).
         epoch: Option<LeaderEpoch>,
         /// That epoch's end offset on the leader.
         end_offset: Offset,

@@ -11,12 +11,13 @@ use uuid::Uuid;
 
 use super::super::leader::READ_BYTES;
 use super::super::{
-    FollowerStream, FollowerView, Lane, LeaderStream, LeaderView, Order, ReadOrder, StreamMessage, Work,
+    FollowerReadRequest, FollowerStream, FollowerView, Lane, LeaderAction, LeaderStream, LeaderView,
+    LogOperation, StreamMessage,
 };
 use crate::Now;
-use crate::exchange::{FetchVerdict, FollowerFetch, Following, Leading};
-use crate::streams::model::{Judged, Model};
-use crate::streams::wire::News;
+use crate::exchange::{FetchVerdict, FollowerFetch, FollowerSnapshot, LeaderOffsets};
+use crate::streams::model::{Model, ReadGuard};
+use crate::streams::wire::PartitionUpdate;
 
 pub(super) const LEADER: BrokerId = BrokerId(1);
 pub(super) const WINDOW: u64 = 400;
@@ -43,13 +44,13 @@ impl LeaderView for Models {
         model.fetch(fetch)
     }
 
-    fn hear_room(&self, partition: TopicPartition, _: LeaderEpoch, lacks_room: bool) {
+    fn on_disk_status(&self, partition: TopicPartition, _: LeaderEpoch, lacks_room: bool) {
         if let Some(model) = self.borrow_mut().get_mut(&partition) {
             model.told_to_lack_room = lacks_room;
         }
     }
 
-    fn positions(&self, partition: TopicPartition) -> Result<Leading, ErrorCode> {
+    fn positions(&self, partition: TopicPartition) -> Result<LeaderOffsets, ErrorCode> {
         let models = self.borrow();
         let model = models.get(&partition).ok_or(ErrorCode::UnknownTopicId)?;
         Ok(model.positions())
@@ -66,7 +67,7 @@ impl LeaderView for Models {
 }
 
 impl FollowerView for Models {
-    fn following(&self, partition: TopicPartition) -> Option<Following> {
+    fn following(&self, partition: TopicPartition) -> Option<FollowerSnapshot> {
         let models = self.borrow();
         let model = models.get(&partition)?;
         Some(model.following(LEADER))
@@ -89,10 +90,10 @@ pub(super) enum Act {
     Speak,
     ToLeader,
     ToFollower,
-    Order,
+    LeaderAction,
     Read,
     /// A log performs the next operation.
-    Work,
+    LogOperation,
     /// The next log operation fails, for example on a full disk.
     Refuse,
     /// The lane receives the result of an operation.
@@ -105,10 +106,10 @@ pub(super) const ACTS: [Act; 8] = [
     Act::Command,
     Act::Speak,
     Act::ToLeader,
-    Act::Order,
+    Act::LeaderAction,
     Act::Read,
     Act::ToFollower,
-    Act::Work,
+    Act::LogOperation,
     Act::Done,
 ];
 
@@ -158,9 +159,9 @@ pub(super) enum Done {
         bytes: usize,
         appended: bool,
     },
-    Mended {
+    Repaired {
         partition: TopicPartition,
-        mended: bool,
+        repaired: bool,
     },
 }
 
@@ -171,10 +172,10 @@ pub(super) struct Stream {
     commands: VecDeque<Command>,
     assigned: BTreeMap<TopicPartition, Serial>,
     pub(super) to_leader: VecDeque<StreamMessage>,
-    pub(super) to_follower: VecDeque<News>,
+    pub(super) to_follower: VecDeque<PartitionUpdate>,
     /// The pending reads, each with the result of its validation.
-    pub(super) reads: VecDeque<(ReadOrder, Result<Judged, ErrorCode>)>,
-    pub(super) work: VecDeque<Work>,
+    pub(super) reads: VecDeque<(FollowerReadRequest, Result<ReadGuard, ErrorCode>)>,
+    pub(super) work: VecDeque<LogOperation>,
     pub(super) done: VecDeque<Done>,
 }
 
@@ -202,7 +203,7 @@ impl Stream {
         };
         let mut models = models.borrow_mut();
         let done = match work {
-            Work::Append(append) => {
+            LogOperation::Append(append) => {
                 let model = models.get_mut(&append.partition).expect("known");
                 if !append.batches.is_empty() {
                     model.lacks_room = refused;
@@ -219,11 +220,11 @@ impl Stream {
                     appended,
                 }
             }
-            Work::Mend(work) => {
+            LogOperation::Repair(work) => {
                 let model = models.get_mut(&work.partition).expect("known");
-                Done::Mended {
+                Done::Repaired {
                     partition: work.partition,
-                    mended: !refused && model.mend(&work),
+                    repaired: !refused && model.mend(&work),
                 }
             }
         };
@@ -240,7 +241,9 @@ impl Stream {
             }) => self
                 .follower
                 .on_appended(partition, generation, bytes, appended, now),
-            Some(Done::Mended { partition, mended }) => self.follower.on_mended(partition, mended, now),
+            Some(Done::Repaired { partition, repaired }) => {
+                self.follower.on_repaired(partition, repaired, now)
+            }
             None => {}
         }
     }
@@ -256,13 +259,13 @@ impl Stream {
 
     /// Bytes of batches that the follower's credit must have covered.
     fn bytes_on_their_way(&self) -> usize {
-        let sent: usize = self.to_follower.iter().map(News::batch_bytes).sum();
+        let sent: usize = self.to_follower.iter().map(PartitionUpdate::batch_bytes).sum();
         let appending: usize = self
             .work
             .iter()
             .map(|work| match work {
-                Work::Append(append) => append.batches.len(),
-                Work::Mend(_) => 0,
+                LogOperation::Append(append) => append.batches.len(),
+                LogOperation::Repair(_) => 0,
             })
             .sum();
         let ending: usize = self
@@ -270,7 +273,7 @@ impl Stream {
             .iter()
             .map(|done| match done {
                 Done::Appended { bytes, .. } => *bytes,
-                Done::Mended { .. } => 0,
+                Done::Repaired { .. } => 0,
             })
             .sum();
         sent + appending + ending
@@ -445,28 +448,29 @@ impl World {
             Act::Speak => stream.to_leader.extend(stream.follower.message(now, models)),
             Act::ToLeader => self.hear_follower(lane),
             Act::ToFollower => {
-                if let Some(news) = stream.to_follower.pop_front() {
-                    stream.follower.on_heard(now);
-                    stream.follower.on_news(news, now);
+                if let Some(update) = stream.to_follower.pop_front() {
+                    stream.follower.on_leader_activity(now);
+                    stream.follower.on_update(update, now);
                 }
             }
-            Act::Order => match stream.leader.next(models) {
-                Some(Order::Say(news)) => stream.to_follower.push_back(news),
-                Some(Order::Read(order)) => {
+            Act::LeaderAction => match stream.leader.next(models) {
+                Some(LeaderAction::SendUpdate(update)) => stream.to_follower.push_back(update),
+                Some(LeaderAction::Read(order)) => {
                     assert!(order.max_bytes <= READ_BYTES);
-                    let judged = models.borrow()[&order.partition].judge(&order);
-                    stream.reads.push_back((order, judged));
+                    let validated = models.borrow()[&order.partition].judge(&order);
+                    stream.reads.push_back((order, validated));
                 }
                 None => {}
             },
             Act::Read => {
-                if let Some((order, judged)) = stream.reads.pop_front() {
-                    let outcome = judged.map(|judged| models.borrow()[&order.partition].read(&order, judged));
-                    let news = stream.leader.on_read(&order, outcome, models);
-                    stream.to_follower.extend(news);
+                if let Some((order, validated)) = stream.reads.pop_front() {
+                    let outcome =
+                        validated.map(|validated| models.borrow()[&order.partition].read(&order, validated));
+                    let update = stream.leader.on_read(&order, outcome, models);
+                    stream.to_follower.extend(update);
                 }
             }
-            Act::Work => stream.work(models, false),
+            Act::LogOperation => stream.work(models, false),
             Act::Refuse => stream.work(models, true),
             Act::Done => stream.hear_done(now),
             Act::Reconnect => stream.reconnect(now),

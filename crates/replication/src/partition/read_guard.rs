@@ -13,12 +13,12 @@ use crate::disk::DiskBusy;
 
 /// The log and its generation at the time when a read was validated.
 #[derive(Debug)]
-pub(super) struct Judged {
+pub(super) struct ReadGuard {
     log: Arc<Log>,
     generation: u64,
 }
 
-impl Judged {
+impl ReadGuard {
     /// Starts a page cache read, unless the log has been truncated. The returned read detects later truncations itself.
     pub(super) fn cached_read(&self, request: ReadRequest) -> Option<CachedRead> {
         let read = self.log.cached_read(request)?;
@@ -28,31 +28,31 @@ impl Judged {
 
 /// The log was truncated after a read was validated. Only followers truncate, so the replica's role has changed too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct CutSince;
+pub(super) struct LogTruncated;
 
 impl Partition {
     /// Returns a guard for a read. Take it under the core's lock, together with the offsets that validate the read. The
     /// records below those offsets stay the same until the log's generation changes.
-    pub(super) fn judged(&self) -> Judged {
+    pub(super) fn read_guard(&self) -> ReadGuard {
         let log = self.log.load_full();
         let generation = log.generation();
-        Judged { log, generation }
+        ReadGuard { log, generation }
     }
 
     /// Runs a read on a disk thread. The result is discarded if the log was truncated after the guard was taken.
-    pub(super) async fn read_judged<T: Send + 'static>(
+    pub(super) async fn read_guarded<T: Send + 'static>(
         &self,
-        judged: Judged,
+        read_guard: ReadGuard,
         read: impl FnOnce(&Log) -> T + Send + 'static,
-    ) -> Result<Result<T, CutSince>, DiskBusy> {
-        let Judged { log, generation } = judged;
+    ) -> Result<Result<T, LogTruncated>, DiskBusy> {
+        let ReadGuard { log, generation } = read_guard;
         let outcome = self.shared.reads.run(move || {
             let outcome = read(&log);
             // Check after the read. A truncation increments the generation before any record is replaced.
             if log.generation() == generation {
                 Ok(outcome)
             } else {
-                Err(CutSince)
+                Err(LogTruncated)
             }
         });
         outcome.await
@@ -78,11 +78,11 @@ mod tests {
 
     use super::*;
     use crate::disk::DiskPool;
-    use crate::partition::{Copying, Standing};
+    use crate::partition::{RoleAssignment, ThrottleConfig};
     use crate::shared::Shared;
     use crate::{
         Acks, AlterIsr, AlteredPartition, FetchRead, FollowerFetch, Isolation, IsrChannel, IsrError,
-        Position, ProduceAppend, ReadRefused, RoleError,
+        LogPosition, PartitionReadError, ProduceAppend, RoleError,
     };
 
     const ME: BrokerId = BrokerId(1);
@@ -150,15 +150,18 @@ mod tests {
                 adding: Vec::new(),
                 removing: Vec::new(),
             };
-            let standing = Standing {
-                copying: Copying::default(),
+            let role_assignment = RoleAssignment {
+                copying: ThrottleConfig::default(),
                 registration: Arc::new(registration),
                 my_epoch: BrokerEpoch(1),
                 lease: self.shared.lease(),
                 min_isr: 1,
                 log_config: LogConfig::default(),
             };
-            self.partition.apply(standing).await.expect("it is applied");
+            self.partition
+                .apply(role_assignment)
+                .await
+                .expect("it is applied");
         }
 
         /// Returns a leader in epoch 0 with two committed records, neither of which is in the tail cache.
@@ -175,7 +178,7 @@ mod tests {
                 let soon = Instant::now() + Duration::from_secs(60);
                 append.committed(soon).await.expect("it is written");
             }
-            let position = Position {
+            let position = LogPosition {
                 last_epoch: Some(LeaderEpoch(0)),
                 log_end: Offset(2),
                 durable: Offset(2),
@@ -245,7 +248,7 @@ mod tests {
         assert!(poll!(&mut read).is_pending() && poll!(&mut search).is_pending());
         replica.is_deposed_and_refilled().await;
         drop(disk);
-        let not_leader = ReadRefused::Role(RoleError::NotLeader);
+        let not_leader = PartitionReadError::Role(RoleError::NotLeader);
         assert_eq!(read.await.expect_err("another history"), not_leader);
         assert_eq!(search.await, Err(not_leader));
     }

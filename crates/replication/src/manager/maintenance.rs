@@ -11,11 +11,11 @@ use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::{Hosted, ReplicaManager};
+use super::{HostedReplica, ReplicaManager};
 use crate::{metric_names, partition::ReplicaCounts, sweep::TICK};
 
 /// The number of ticks between two saves of the high watermarks.
-const TICKS_PER_NOTE: u32 = 10;
+const TICKS_PER_SAVE: u32 = 10;
 
 /// A series of ticks in which each replica is processed once.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ struct Round {
 
 /// Ticks the manager's replicas until the manager is dropped or stopped. When a log directory fails, its replicas are
 /// taken offline immediately.
-pub(super) async fn keep_up(
+pub(super) async fn run_maintenance(
     manager: Weak<ReplicaManager>,
     directory_changed: Arc<Notify>,
     stop: CancellationToken,
@@ -46,7 +46,7 @@ pub(super) async fn keep_up(
                 let Some(manager) = manager.upgrade() else {
                     return;
                 };
-                manager.hear_of_directories();
+                manager.on_directory_change();
                 continue;
             }
             _ = clock.tick() => {}
@@ -55,10 +55,10 @@ pub(super) async fn keep_up(
             return;
         };
         manager.tick(&mut round);
-        if tick.is_multiple_of(TICKS_PER_NOTE) {
+        if tick.is_multiple_of(TICKS_PER_SAVE) {
             manager.report();
-            manager.note_high_watermarks();
-            manager.shared.changes.tell_unsaid();
+            manager.save_high_watermarks();
+            manager.shared.changes.log_suppressed();
         }
         tick = tick.wrapping_add(1);
     }
@@ -92,8 +92,8 @@ impl ReplicaManager {
         let partitions = self.partitions.read();
         for hosted in partitions.values() {
             match hosted {
-                Hosted::Online(partition) => partition.count_in(&mut counts),
-                Hosted::Offline => counts.offline += 1,
+                HostedReplica::Online(partition) => partition.count_in(&mut counts),
+                HostedReplica::Offline => counts.offline += 1,
             }
         }
         metrics::gauge!(metric_names::PARTITION_COUNT).set(partitions.len() as f64);
@@ -108,15 +108,15 @@ impl ReplicaManager {
     pub(super) fn hint_changes(&self) -> Vec<(TopicPartition, Offset)> {
         let partitions = self.partitions.read();
         let changed = partitions.iter().filter_map(|(&tp, hosted)| match hosted {
-            Hosted::Online(partition) => Some((tp, partition.take_hint()?)),
-            Hosted::Offline => None,
+            HostedReplica::Online(partition) => Some((tp, partition.take_hint()?)),
+            HostedReplica::Offline => None,
         });
         changed.collect()
     }
 
     /// Saves the changed high watermarks on a disk thread. Does nothing if the previous save is still running.
-    fn note_high_watermarks(self: &Arc<Self>) {
-        if self.hints.is_none() || self.noting.swap(true, Ordering::AcqRel) {
+    fn save_high_watermarks(self: &Arc<Self>) {
+        if self.hints.is_none() || self.saving_hints.swap(true, Ordering::AcqRel) {
             return;
         }
         let (manager, changes) = (Arc::clone(self), self.hint_changes());
@@ -125,17 +125,17 @@ impl ReplicaManager {
             let noted = manager
                 .shared
                 .reads
-                .run(move || note_hints(store.as_deref(), changes, false));
+                .run(move || write_hints(store.as_deref(), changes, false));
             if noted.await.is_err() {
                 tracing::debug!("high watermarks not noted: the disk is busy");
             }
-            manager.noting.store(false, Ordering::Release);
+            manager.saving_hints.store(false, Ordering::Release);
         });
     }
 }
 
 /// Writes high-watermark hints. Losing them only delays a restarted broker slightly, so errors are only logged.
-pub(super) fn note_hints(store: Option<&HintStore>, changes: Vec<(TopicPartition, Offset)>, flush: bool) {
+pub(super) fn write_hints(store: Option<&HintStore>, changes: Vec<(TopicPartition, Offset)>, flush: bool) {
     let Some(store) = store else {
         return;
     };

@@ -10,12 +10,12 @@ use crate::exchange::ProgressListener;
 
 /// Collects change notifications from disk threads, and wakes the stream's task.
 #[derive(Debug, Default)]
-pub(super) struct Moved {
+pub(super) struct ChangedPartitions {
     partitions: Mutex<HashSet<TopicPartition>>,
     wake: Notify,
 }
 
-impl Moved {
+impl ChangedPartitions {
     /// Returns the partitions that have changed since the last call.
     pub(super) fn take(&self) -> HashSet<TopicPartition> {
         std::mem::take(&mut *self.partitions.lock())
@@ -27,7 +27,7 @@ impl Moved {
     }
 }
 
-impl ProgressListener for Moved {
+impl ProgressListener for ChangedPartitions {
     fn progressed(&self, partition: TopicPartition) {
         if self.partitions.lock().insert(partition) {
             // This stores a permit if no task is waiting, so a change between `take` and `wait` is not lost.

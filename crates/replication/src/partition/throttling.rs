@@ -6,11 +6,11 @@ use metadata::configs::CopyEnd;
 use protocol::BrokerId;
 
 use super::Partition;
-use crate::throttles::{CopyRate, WAIT_MAX};
+use crate::throttles::{ThrottleKind, WAIT_MAX};
 
 /// The metadata that decides which throttles apply to a partition.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Copying {
+pub(crate) struct ThrottleConfig {
     /// The replicas that a reassignment is adding.
     pub(crate) adding: Vec<BrokerId>,
     /// Whether the topic lists this broker's replica as throttled on the leader side.
@@ -19,24 +19,24 @@ pub(crate) struct Copying {
     pub(crate) receiving_is_listed: bool,
 }
 
-impl Copying {
+impl ThrottleConfig {
     /// Returns the throttle that applies to replication to broker `to`, if any.
-    fn rate(&self, end: CopyEnd, to: BrokerId) -> Option<CopyRate> {
+    fn rate(&self, end: CopyEnd, to: BrokerId) -> Option<ThrottleKind> {
         let is_listed = match end {
             CopyEnd::Leader => self.sending_is_listed,
             CopyEnd::Follower => self.receiving_is_listed,
         };
         if is_listed {
-            Some(CopyRate::Listed)
+            Some(ThrottleKind::Listed)
         } else {
-            self.adding.contains(&to).then_some(CopyRate::Recovery)
+            self.adding.contains(&to).then_some(ThrottleKind::Recovery)
         }
     }
 }
 
 impl Partition {
     /// Returns the throttle for sending to `follower`. Only followers outside the ISR are throttled.
-    fn sending_rate(&self, follower: BrokerId) -> Option<CopyRate> {
+    fn sending_rate(&self, follower: BrokerId) -> Option<ThrottleKind> {
         let core = self.core.lock();
         let leader = core.state.leader().ok()?;
         let is_in_sync = leader.isr().committed().contains(&follower);
@@ -46,7 +46,7 @@ impl Partition {
     }
 
     /// Returns the throttle for this replica's own fetching. It is throttled only while it is outside the ISR.
-    fn receiving_rate(&self) -> Option<CopyRate> {
+    fn receiving_rate(&self) -> Option<ThrottleKind> {
         let core = self.core.lock();
         core.copying
             .rate(CopyEnd::Follower, self.shared.broker)
@@ -54,7 +54,7 @@ impl Partition {
     }
 
     /// Returns how long this leader must wait before it sends more records to a follower that is catching up.
-    pub(crate) fn sends_after(&self, follower: BrokerId) -> Duration {
+    pub(crate) fn send_delay(&self, follower: BrokerId) -> Duration {
         self.sending_rate(follower).map_or(Duration::ZERO, |rate| {
             self.shared.throttles.wait(CopyEnd::Leader, rate)
         })
@@ -69,7 +69,7 @@ impl Partition {
 
     /// Returns how long this replica must wait before it accepts more records while it is catching up. No producer
     /// waits for an out-of-sync replica, so it also pauses instead of using the disk reserve.
-    pub(crate) fn receives_after(&self) -> Duration {
+    pub(crate) fn receive_delay(&self) -> Duration {
         if self.log.load().full_disk().is_some() && !self.core.lock().state.is_in_sync_follower() {
             return WAIT_MAX;
         }

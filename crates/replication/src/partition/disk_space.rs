@@ -5,11 +5,11 @@ use storage::FullDisk;
 
 use super::Partition;
 use crate::LeaderState;
-use crate::listeners::Interest;
+use crate::listeners::ChangeKind;
 
 /// A full disk that prevents producing. A retry may succeed at any time, on this leader or another.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoRoom {
+pub enum DiskFullError {
     /// The leader's own disk is full.
     #[error("{0}")]
     Here(FullDisk),
@@ -23,9 +23,9 @@ pub enum NoRoom {
 impl Partition {
     /// Checks that there is disk space for clients' records. The cluster's own writes are small and skip this check, so
     /// they succeed for as long as the disk accepts them.
-    pub fn check_room(&self) -> Result<(), NoRoom> {
+    pub fn check_room(&self) -> Result<(), DiskFullError> {
         if let Some(full) = self.log.load().full_disk() {
-            return Err(NoRoom::Here(full));
+            return Err(DiskFullError::Here(full));
         }
         let core = self.core.lock();
         let member = core
@@ -33,12 +33,12 @@ impl Partition {
             .leader()
             .ok()
             .and_then(LeaderState::member_without_room);
-        member.map_or(Ok(()), |member| Err(NoRoom::At(member)))
+        member.map_or(Ok(()), |member| Err(DiskFullError::At(member)))
     }
 
     /// Notifies the listeners that the disk has become full or has space again, so that a follower reports it to its
     /// leader.
     pub(crate) fn room_changed(&self) {
-        self.listeners.tell(self.tp, Interest::Log);
+        self.listeners.notify(self.tp, ChangeKind::Log);
     }
 }
