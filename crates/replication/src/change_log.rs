@@ -71,7 +71,7 @@ impl ChangeLogLimiter {
             lead,
             follow,
             in_sync_sets,
-            "more partitions changed than are named one by one (at debug level they are)"
+            "more partitions changed role or ISR than were logged; enable debug logging to list them"
         );
     }
 }

@@ -16,7 +16,7 @@ use crate::metric_names;
 
 /// The disk queue is full, or the pool has been shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("too much disk work is waiting")]
+#[error("the disk queue is full")]
 pub(crate) struct DiskBusy;
 
 /// A strand yields its thread to others after this many jobs.
@@ -152,7 +152,7 @@ impl DiskPool {
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
             if thread.join().is_err() {
-                tracing::error!("a disk thread ended by a panic");
+                tracing::error!("a disk thread panicked");
             }
         }
     }

@@ -9,7 +9,7 @@ pub enum RoleError {
     #[error("this broker does not lead the partition")]
     NotLeader,
     /// The caller's leader epoch is older than the replica's (KIP-320).
-    #[error("leader epoch {asked} is over: the partition is in epoch {current}")]
+    #[error("leader epoch {asked} is fenced: the current leader epoch is {current}")]
     Fenced {
         /// The epoch in the request.
         asked: LeaderEpoch,
@@ -17,7 +17,7 @@ pub enum RoleError {
         current: LeaderEpoch,
     },
     /// The caller's leader epoch is newer than the replica's (KIP-320).
-    #[error("leader epoch {asked} is not known yet: the partition is in epoch {current}")]
+    #[error("leader epoch {asked} is newer than this broker's leader epoch {current}")]
     UnknownEpoch {
         /// The epoch in the request.
         asked: LeaderEpoch,
@@ -51,7 +51,7 @@ pub enum FollowerFetchError {
     #[error("broker {0} holds no replica of the partition")]
     NotReplica(BrokerId),
     /// The fetch comes from an earlier incarnation of the broker (KIP-903).
-    #[error("broker epoch {asked} is over: the broker is in epoch {current}")]
+    #[error("broker epoch {asked} is stale: the current broker epoch is {current}")]
     StaleBrokerEpoch {
         /// The broker epoch in the fetch.
         asked: BrokerEpoch,
@@ -96,7 +96,7 @@ pub enum PartitionReadError {
     #[error(transparent)]
     Role(#[from] RoleError),
     /// The offset is not in the log.
-    #[error("offset {from} is outside {log_start}..={end}")]
+    #[error("offset {from} is out of range: valid offsets are {log_start} to {end}")]
     OutOfRange {
         /// The requested offset.
         from: Offset,
@@ -107,7 +107,7 @@ pub enum PartitionReadError {
     },
     /// The response depends on a high watermark that this replica does not know yet. The replica is either a lagging
     /// follower (KIP-392) or a new leader whose high watermark has not reached the start of its epoch.
-    #[error("the high watermark is not known far enough")]
+    #[error("this replica's high watermark has not caught up yet")]
     NotAvailable,
     /// The log could not be read.
     #[error("the log could not be read")]
@@ -116,7 +116,7 @@ pub enum PartitionReadError {
     #[error("the log is damaged")]
     Corrupt,
     /// The disk queue is full. A retry may succeed.
-    #[error("too much disk work is waiting")]
+    #[error("the disk queue is full")]
     Busy,
 }
 
@@ -144,38 +144,38 @@ pub enum PartitionAppendError {
     #[error("fewer replicas are in sync than min.insync.replicas")]
     NotEnoughReplicas,
     /// The ISR shrank below `min.insync.replicas` after the append. The records may or may not be committed later.
-    #[error("fewer replicas are in sync than min.insync.replicas since the append")]
+    #[error("the records were appended, but the ISR has since shrunk below min.insync.replicas")]
     NotEnoughReplicasAfterAppend,
     /// The request timed out before enough replicas had the records. They may or may not be committed later.
-    #[error("the records were appended, but not acknowledged in time")]
+    #[error("the records were appended, but the request timed out before they were acknowledged")]
     TimedOut,
     /// An idempotent producer's batch has an out-of-order sequence number.
-    #[error("the producer's sequence does not follow")]
+    #[error("the batch has an out-of-order sequence number")]
     OutOfOrderSequence,
     /// The producer has been fenced by a write with a newer producer epoch.
     #[error("the producer's epoch is fenced")]
     InvalidProducerEpoch,
     /// The batch does not match the producer's transaction state. Either no transaction is open in this partition and
     /// the coordinator has not confirmed one, or a transaction is open and the batch is not part of it.
-    #[error("the producer has no transaction here that the batch could belong to")]
+    #[error("the batch is not part of an open transaction of the producer in this partition")]
     TransactionState,
     /// The producer's previous transaction is still open in this partition, because its marker has not arrived yet.
     #[error("an earlier transaction of the producer has not ended in this partition")]
     EarlierTransaction,
     /// The marker comes from a transaction coordinator that has been replaced.
-    #[error("a newer transaction coordinator has written markers here")]
+    #[error("the transaction coordinator is fenced: a newer one has written markers to this partition")]
     CoordinatorFenced,
     /// The batch contains control records but does not come from a coordinator.
-    #[error("only coordinators write control records")]
+    #[error("only transaction coordinators may write control records")]
     ControlRecords,
     /// The bytes are not complete record batches.
-    #[error("the bytes are no whole record batches")]
+    #[error("the data does not consist of complete record batches")]
     Malformed,
     /// The disk write failed. The log is unchanged.
     #[error("the log could not be written")]
     Storage,
     /// The disk queue is full. Nothing was appended.
-    #[error("too much disk work is waiting")]
+    #[error("the disk queue is full")]
     Busy,
 }
 
@@ -206,7 +206,7 @@ pub enum ReplicationError {
     #[error(transparent)]
     Role(#[from] RoleError),
     /// The batches do not start at the log end offset. The follower opens a new stream generation at its log end.
-    #[error("the data follows offset {previous}, the log ends at {log_end}")]
+    #[error("the batches continue at offset {previous}, but the log ends at {log_end}")]
     NotNext {
         /// The log end offset that the batches expect.
         previous: Offset,
@@ -214,13 +214,13 @@ pub enum ReplicationError {
         log_end: Offset,
     },
     /// The leader's response refers to an earlier state of the log. The follower fetches again.
-    #[error("the leader's answer is not about a log that ends at {log_end}")]
+    #[error("the leader's response is outdated: the log now ends at {log_end}")]
     Outdated {
         /// The current log end offset.
         log_end: Offset,
     },
     /// The batches have an invalid checksum, offset or epoch. They were corrupted in transit or on the leader.
-    #[error("the data is damaged")]
+    #[error("the replicated batches are corrupt")]
     Damaged,
     /// A batch has a later epoch than the leader that sent it, so it cannot belong to that leader's log.
     #[error("a batch of epoch {found} came from the leader of epoch {leader_epoch}")]
@@ -234,6 +234,6 @@ pub enum ReplicationError {
     #[error("the disk is full, or no file descriptors are left")]
     Exhausted,
     /// The disk queue is full. The operation can be retried.
-    #[error("too much disk work is waiting")]
+    #[error("the disk queue is full")]
     Busy,
 }

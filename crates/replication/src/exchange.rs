@@ -166,7 +166,7 @@ pub struct AlteredPartition {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IsrError {
     /// The controller rejected the request, which changed nothing.
-    #[error("the controller refused the ISR change: {0}")]
+    #[error("the controller rejected the ISR change: {0}")]
     Refused(ErrorCode),
     /// No response arrived. The change may have been applied, or may still be.
     #[error("the outcome of the ISR change is unknown")]
@@ -189,10 +189,10 @@ pub trait IsrChannel: Send + Sync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AssignError {
     /// The controller rejected the request and recorded nothing.
-    #[error("the controller does not note the directory: {0}")]
+    #[error("the controller rejected the log directory assignment: {0}")]
     Refused(ErrorCode),
     /// No response arrived. The assignment may have been recorded, or may still be.
-    #[error("whether the directory was noted is unknown")]
+    #[error("the outcome of the log directory assignment is unknown")]
     Unknown,
 }
 

@@ -128,7 +128,7 @@ impl ReplicaManager {
     /// a weak reference, so the caller must keep the fetcher alive.
     pub fn set_fetcher(&self, followers: &Arc<dyn ReplicaFetcher>) {
         let first = self.shared.set_fetcher(followers);
-        debug_assert!(first, "followers are named once");
+        debug_assert!(first, "the fetcher is set only once");
     }
 
     /// Returns the queue for large reads. Other code that copies many bytes on this broker's workers uses the same
@@ -221,7 +221,7 @@ impl ReplicaManager {
         if let Some(ticking) = ticking
             && ticking.await.is_err()
         {
-            tracing::error!("the replica manager's clock had panicked");
+            tracing::error!("the replica manager's maintenance task panicked");
         }
         self.end_all_moves().await;
         // Wait for an image that is being applied. No image is applied after this.
@@ -230,7 +230,7 @@ impl ReplicaManager {
         let retiring = partitions.iter().map(|partition| partition.retire());
         for retired in futures::future::join_all(retiring).await {
             if retired.is_err() {
-                tracing::debug!("disk threads have ended already");
+                tracing::debug!("the disk threads have already stopped");
             }
         }
         let hints = self.hint_changes();
@@ -241,7 +241,7 @@ impl ReplicaManager {
             maintenance::write_hints(store.as_deref(), hints, true);
         });
         if finished.await.is_err() {
-            tracing::error!("the disk threads did not end in order");
+            tracing::error!("the disk threads did not shut down cleanly");
         }
     }
 }

@@ -35,8 +35,8 @@ pub fn describe() {
     metrics::describe_gauge!(UNDER_MIN_ISR, "Led partitions below min.insync.replicas");
     metrics::describe_gauge!(AT_MIN_ISR, "Led partitions exactly at min.insync.replicas");
     metrics::describe_gauge!(OFFLINE_REPLICAS, "Replicas whose storage has failed");
-    metrics::describe_counter!(ISR_EXPANDS, "Proposed ISR changes that take a follower in");
-    metrics::describe_counter!(ISR_SHRINKS, "Proposed ISR changes that take followers out");
+    metrics::describe_counter!(ISR_EXPANDS, "Proposed ISR expansions");
+    metrics::describe_counter!(ISR_SHRINKS, "Proposed ISR shrinks");
     metrics::describe_counter!(BYTES_IN, metrics::Unit::Bytes, "Bytes appended by clients");
     metrics::describe_counter!(
         REPLICATION_BYTES_IN,
@@ -46,17 +46,14 @@ pub fn describe() {
     metrics::describe_counter!(
         THROTTLED_BYTES_OUT,
         metrics::Unit::Bytes,
-        "Bytes sent to replicas that keep to a rate until they are in sync"
+        "Bytes sent to throttled replicas that are not in sync"
     );
     metrics::describe_counter!(
         THROTTLED_BYTES_IN,
         metrics::Unit::Bytes,
-        "Bytes received by replicas that keep to a rate until they are in sync"
+        "Bytes received by throttled replicas that are not in sync"
     );
-    metrics::describe_counter!(
-        DISK_BUSY,
-        "Requests refused because too much disk work was waiting"
-    );
+    metrics::describe_counter!(DISK_BUSY, "Requests rejected because the disk queue was full");
     // Alerts look for an increase, and Prometheus sees none in a series that begins at 1.
     metrics::counter!(ISR_SHRINKS).increment(0);
     metrics::counter!(DISK_BUSY).increment(0);

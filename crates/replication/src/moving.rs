@@ -98,7 +98,7 @@ pub(crate) enum MoveError {
     #[error("{0}")]
     Full(FullDisk),
     /// The logs did not converge although the replica was paused.
-    #[error("the copy does not become the same as the log")]
+    #[error("the future log does not converge with the current log")]
     Stuck,
 }
 

@@ -6,7 +6,7 @@
 //!  follower fetch ─┐      append replicated ─┤                     │
 //!  tick, ISR reply ┤      truncate, new role ┤                     │
 //!                  ▼                         ▼                     ▼
-//!              Core (one mutex, held for microseconds): view of the log, PartitionState, waiters
+//!     PartitionCore (one mutex, held for microseconds): view of the log, PartitionState, waiters
 //!                  │
 //!                  ▼ after the mutex: produce responses, listeners, ISR proposals, flush requests
 //! ```
@@ -368,7 +368,7 @@ impl Partition {
         self.shared.runtime.spawn(async move {
             let outcome = answer.await;
             if let Err(error) = &outcome {
-                log_change!(partition, InSyncSet, %error, "ISR change not made");
+                log_change!(partition, InSyncSet, %error, "the ISR change was not confirmed");
             }
             let mut after = DeferredActions::default();
             partition
@@ -424,7 +424,7 @@ impl FlushListener for Partition {
             && matches!(**error, StorageError::Closed { .. })
         {
             // The replica has moved away from this log. Its records are durable in the new log.
-            tracing::debug!(topic = %self.topic, partition = %self.tp.partition, "a flush came too late");
+            tracing::debug!(topic = %self.topic, partition = %self.tp.partition, "ignoring a flush of a closed log");
         } else if let Err(error) = result {
             tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "flush failed");
             self.storage_failed_if_dead();

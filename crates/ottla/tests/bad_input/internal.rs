@@ -283,14 +283,14 @@ fn forged_replication() {
         &scene,
         follow(9, epoch, 0),
         Code::Unavailable,
-        "not known here",
+        "is not in this broker's metadata yet",
     );
     refused(
         "replication by an earlier run of a broker",
         &scene,
         follow(1, epoch - 1, 0),
         Code::FailedPrecondition,
-        "has ended",
+        "stale broker epoch",
     );
     refused(
         "replication in leader epoch −1",

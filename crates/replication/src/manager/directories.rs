@@ -54,7 +54,7 @@ impl ReplicaManager {
     /// applied.
     pub fn set_directory_channel(&self, channel: Arc<dyn DirectoryChannel>) {
         let first = self.shared.set_directory_channel(channel);
-        debug_assert!(first, "the channel is named once");
+        debug_assert!(first, "the directory channel is set only once");
     }
 
     /// Returns a receiver that changes when a replica or a log directory fails, or when a log directory becomes full or
@@ -148,7 +148,7 @@ impl ReplicaManager {
         if !self.reporting_directory.lock().insert(tp) {
             return;
         }
-        tracing::info!(%tp, "the replica does not lie where the metadata has it: telling the controller");
+        tracing::info!(%tp, "the replica is in a different log directory than the metadata says; reporting it to the controller");
         let (manager, stop) = (self.me.clone(), self.stop.clone());
         self.shared.runtime.spawn(async move {
             // Look the directory up for each attempt. No log swap starts during this task, but one may have just

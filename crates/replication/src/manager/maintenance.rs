@@ -127,7 +127,7 @@ impl ReplicaManager {
                 .reads
                 .run(move || write_hints(store.as_deref(), changes, false));
             if noted.await.is_err() {
-                tracing::debug!("high watermarks not noted: the disk is busy");
+                tracing::debug!("high watermarks were not saved: the disk queue is full");
             }
             manager.saving_hints.store(false, Ordering::Release);
         });
@@ -146,6 +146,6 @@ pub(super) fn write_hints(store: Option<&HintStore>, changes: Vec<(TopicPartitio
     };
     let written = written.and_then(|()| if flush { store.flush() } else { Ok(()) });
     if let Err(error) = written {
-        tracing::debug!(%error, "high watermarks not noted");
+        tracing::debug!(%error, "cannot save the high watermarks");
     }
 }

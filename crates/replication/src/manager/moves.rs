@@ -156,7 +156,7 @@ impl ReplicaManager {
                 return Err(ErrorCode::KafkaStorageError);
             }
             if !logs.has_room_for(tp, to) {
-                tracing::warn!(%tp, to = %path.display(), "the replica does not fit there beside the disk's reserve: it stays");
+                tracing::warn!(%tp, to = %path.display(), "cannot move the replica: the target log directory has too little free space above its reserve");
                 return Err(ErrorCode::KafkaStorageError);
             }
             self.on_disk(move |logs| logs.begin_move(tp, to).map(|_| ()))
@@ -176,7 +176,7 @@ impl ReplicaManager {
         match done {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => {
-                tracing::error!(%error, "a replica's move could not be begun or ended");
+                tracing::error!(%error, "cannot start or cancel a replica's log directory move");
                 Err(ErrorCode::KafkaStorageError)
             }
             Err(_busy) => Err(ErrorCode::KafkaStorageError),
@@ -240,7 +240,7 @@ impl ReplicaManager {
         if let Some(RunningMove { task, .. }) = over
             && task.await.is_err()
         {
-            tracing::error!(%tp, "a replica's move had panicked");
+            tracing::error!(%tp, "the task of a log directory move panicked");
         }
     }
 

@@ -270,10 +270,10 @@ impl ReplicaManager {
             // Poll `apply` first, so that it is queued on the strand. It stays queued if the other branch wins.
             biased;
             taken = partition.apply(role_assignment) => if let Err(busy) = taken {
-                tracing::error!(topic = %topic.name, partition = %tp.partition, %busy, "role not taken");
+                tracing::error!(topic = %topic.name, partition = %tp.partition, %busy, "cannot apply the replica's role");
             },
             () = self.is_held_for_long(tp) => {
-                tracing::info!(%tp, "the replica takes its role when its move lets it go");
+                tracing::info!(%tp, "the replica is paused by a log directory move; its role is applied when the move ends");
             }
         }
     }
@@ -323,7 +323,7 @@ impl ReplicaManager {
             let remembered = hints.and_then(|hints| match hints.get(tp) {
                 Ok(hint) => hint,
                 Err(error) => {
-                    tracing::debug!(%tp, %error, "high-watermark hint not read");
+                    tracing::debug!(%tp, %error, "cannot read the saved high watermark");
                     None
                 }
             });

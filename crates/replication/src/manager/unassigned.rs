@@ -71,7 +71,7 @@ impl ReplicaManager {
                 tracing::info!(%tp, "the replica was reassigned; it is kept until the other replicas are in sync");
                 logs.mark_reassigned(tp)
             } else {
-                tracing::warn!(%tp, "the metadata does not know this replica: put aside as stray");
+                tracing::warn!(%tp, "the metadata does not assign this replica to the broker; keeping it as a stray");
                 logs.mark_stray(tp)
             }
         });

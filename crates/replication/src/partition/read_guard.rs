@@ -222,7 +222,10 @@ mod tests {
             .partition
             .read_for_follower(Offset(0), 1 << 20, LeaderEpoch(0));
         let mut read = Box::pin(read);
-        assert!(poll!(&mut read).is_pending(), "judged, and waiting for the disk");
+        assert!(
+            poll!(&mut read).is_pending(),
+            "validated, and waiting for the disk"
+        );
         replica.is_deposed_and_refilled().await;
         drop(disk);
         let read = read.await.expect("no fault of the log's");

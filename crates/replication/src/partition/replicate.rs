@@ -250,7 +250,7 @@ impl Partition {
                     partition = %partition.tp.partition,
                     %log_end,
                     %log_start,
-                    "the leader's log does not reach back to this replica's: beginning anew"
+                    "the replica's log ends before the leader's log start offset; deleting it and restarting at that offset"
                 );
                 let log = partition.log();
                 if log.full_disk().is_some() {
@@ -339,7 +339,7 @@ impl Partition {
                 "the leader does not have records that were committed: truncating below the high watermark"
             );
         } else {
-            tracing::info!(topic = %self.topic, partition = %self.tp.partition, %end, %target, "truncating to the leader's history");
+            tracing::info!(topic = %self.topic, partition = %self.tp.partition, %end, %target, "truncating the log to match the leader");
         }
         self.change_log(target, |log| log.truncate_to(target))
     }

@@ -92,7 +92,7 @@ impl Partition {
     /// send batches of earlier epochs.
     fn forget_empty_epochs(&self) {
         if let Err(error) = self.log.load().truncate_to(self.log.load().log_end_offset()) {
-            tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "cannot prepare to follow");
+            tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "cannot remove empty leader epochs before becoming a follower");
             self.storage_failed_if_dead();
         }
     }
@@ -134,7 +134,11 @@ impl Partition {
         let mut after = DeferredActions::default();
         {
             let mut core = self.core.lock();
-            debug_assert_eq!(core.end, log.log_end_offset(), "the logs hold the same");
+            debug_assert_eq!(
+                core.end,
+                log.log_end_offset(),
+                "both logs have the same end offset"
+            );
             // Transaction guards are issued under this lock. The leader epoch survives the swap, so every guard must
             // too.
             log.adopt_producers(&self.log.load());

@@ -66,7 +66,7 @@ pub struct EventContext<'a> {
 
 impl std::fmt::Debug for EventContext<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Facts")
+        f.debug_struct("EventContext")
             .field("log", &self.log)
             .field("now", &self.now)
             .finish_non_exhaustive()

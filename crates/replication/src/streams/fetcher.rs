@@ -206,7 +206,7 @@ impl Shared {
         let place = places.partitions.get(&moved.partition).copied();
         if let Some(place) = place.filter(|place| place.serial == moved.serial) {
             let lane = from.other();
-            tracing::debug!(partition = %moved.partition, lane = lane.name(), "replica changes its stream");
+            tracing::debug!(partition = %moved.partition, lane = lane.name(), "the replica moves to the other replication stream");
             Self::assign(
                 &shared,
                 &mut places,

@@ -299,7 +299,9 @@ impl LaneTask {
                 }
                 if self.state.is_silent(now) {
                     self.context.link.discard(&connection.channel);
-                    self.down(&Status::deadline_exceeded("the leader is silent"));
+                    self.down(&Status::deadline_exceeded(
+                        "timed out waiting for data from the leader",
+                    ));
                 } else if self
                     .context
                     .local
@@ -403,7 +405,9 @@ impl LaneTask {
                     >= IDLE_TIMEOUT
                 {
                     link.discard(&channel);
-                    return Err(Status::deadline_exceeded("the leader did not answer the hello"));
+                    return Err(Status::deadline_exceeded(
+                        "timed out waiting for the leader's response to the hello",
+                    ));
                 }
                 // Keeps the leader from ending the stream. If the queue is full, earlier ones do that.
                 let _ = outbound.try_send(FollowerMessage {

@@ -67,14 +67,13 @@ impl LeaderService {
 
     /// Validates the hello in a stream's first message, and returns the follower that it identifies.
     fn accept_hello(&self, first: &FollowerMessage) -> Result<Follower, Status> {
-        let hello = first
-            .hello
-            .as_ref()
-            .ok_or_else(|| Status::invalid_argument("a replication stream begins with a hello"))?;
+        let hello = first.hello.as_ref().ok_or_else(|| {
+            Status::invalid_argument("the first message of a replication stream must be a hello")
+        })?;
         let node = hello
             .hello
             .as_ref()
-            .ok_or_else(|| Status::invalid_argument("the hello names no node"))?;
+            .ok_or_else(|| Status::invalid_argument("the hello does not identify a node"))?;
         self.local.check(node)?;
         let follower = Follower {
             id: BrokerId(node.node_id),
@@ -106,12 +105,12 @@ impl Follower {
         match image.brokers.get(&id) {
             Some(known) if known.epoch == epoch => Ok(()),
             Some(known) if known.epoch > epoch => Err(Status::failed_precondition(format!(
-                "broker {id} presents epoch {epoch}, which a registration in epoch {} has ended",
+                "broker {id} sent the stale broker epoch {epoch}; its current epoch is {}",
                 known.epoch
             ))),
             // This broker's metadata lags, so the same hello will succeed shortly.
             _ => Err(Status::unavailable(format!(
-                "broker {id} in epoch {epoch} is not known here yet"
+                "broker {id} with epoch {epoch} is not in this broker's metadata yet"
             ))),
         }
     }
@@ -128,7 +127,7 @@ impl Replication for LeaderService {
         let mut inbound = request.into_inner();
         let first = timeout(IDLE_TIMEOUT, inbound.message())
             .await
-            .map_err(|_| Status::deadline_exceeded("no hello came"))??
+            .map_err(|_| Status::deadline_exceeded("timed out waiting for the follower's hello"))??
             .ok_or_else(|| Status::invalid_argument("the stream ended before its hello"))?;
         let follower = self.accept_hello(&first)?;
         let (outbound, messages) = mpsc::channel(CHANNEL_MESSAGES);
@@ -283,7 +282,7 @@ impl StreamTask {
     fn on_time(&mut self, now: Instant) -> Result<(), Status> {
         if now >= self.last_received + FOLLOWER_IDLE_TIMEOUT {
             return Err(Status::deadline_exceeded(
-                "the follower has been silent for too long",
+                "timed out waiting for a message from the follower",
             ));
         }
         if self.outbox.is_empty() && now >= self.sent + HEARTBEAT {

@@ -32,7 +32,7 @@ pub(super) enum LinkError {
     #[error("broker {0} is not registered")]
     NotRegistered(BrokerId),
     /// The address in the metadata is invalid.
-    #[error("{address:?} is not an address: {source}")]
+    #[error("invalid broker address {address:?}: {source}")]
     Address {
         /// The address that the broker registered.
         address: String,

@@ -31,7 +31,7 @@ impl LeaderPartitions for ReplicaManager {
         self.partition(partition)?
             .on_follower_fetch(from, broker_epoch, fetch)
             .map_err(|refused| {
-                tracing::debug!(%partition, follower = %from, %refused, "fetch refused");
+                tracing::debug!(%partition, follower = %from, %refused, "rejected a follower's fetch");
                 FollowerFetchError::code(refused)
             })
     }
@@ -156,7 +156,7 @@ impl FollowerPartitions for ReplicaManager {
                 LogRepair::LeaveElr => replica.leave_elr(work.leader_epoch).await,
             };
             if let Err(error) = &outcome {
-                tracing::debug!(partition = %work.partition, %error, "log not brought to the leader's history");
+                tracing::debug!(partition = %work.partition, %error, "cannot repair the log to match the leader");
             }
             outcome.is_ok()
         })

@@ -76,7 +76,7 @@ pub enum WireError {
     #[error("a topic id has {0} bytes instead of 16")]
     TopicId(usize),
     /// A field that must not be negative is negative.
-    #[error("{field} is {value}, which cannot be")]
+    #[error("{field} is {value}, but must not be negative")]
     Negative {
         /// The field's name in the .proto file.
         field: &'static str,
@@ -84,7 +84,7 @@ pub enum WireError {
         value: i64,
     },
     /// A position whose offsets contradict each other.
-    #[error("durable offset {durable} and log start {log_start} do not fit the log end {log_end}")]
+    #[error("durable offset {durable} or log start offset {log_start} exceeds the log end offset {log_end}")]
     LogPosition {
         /// The claimed durable offset.
         durable: i64,

@@ -67,11 +67,11 @@ impl MoveTask {
         match self.fill_and_swap().await {
             MoveEnd::Moved | MoveEnd::Cancelled => {}
             MoveEnd::Refused(code) => {
-                tracing::warn!(%tp, %code, "the controller does not want the replica to move");
+                tracing::warn!(%tp, %code, "the controller rejected the log directory move; the replica stays in its current directory");
                 self.drop_future().await;
             }
             MoveEnd::Failed(error) => {
-                tracing::error!(%tp, %error, "the replica does not move on; it stays where it is");
+                tracing::error!(%tp, %error, "the log directory move failed; the replica stays in its current directory");
                 let has_failed = self.replica.is_failed() || self.replica.log().has_failed();
                 if !has_failed && !self.signals.cancel.is_cancelled() {
                     self.drop_future().await;
@@ -84,7 +84,7 @@ impl MoveTask {
         let tp = self.replica.tp();
         let dropped = self.manager.on_disk(move |logs| logs.cancel_move(tp));
         if dropped.await.is_err() {
-            tracing::error!(%tp, "its future log stays until the next start");
+            tracing::error!(%tp, "cannot delete the future log of a failed move; it stays until the broker restarts");
         }
     }
 
@@ -107,7 +107,7 @@ impl MoveTask {
                     None => ASSIGN_RETRY_DELAY,
                 },
                 Ok(Err(error)) if error.is_retriable() => {
-                    tracing::warn!(tp = %self.replica.tp(), %error, "the replica's move pauses");
+                    tracing::warn!(tp = %self.replica.tp(), %error, "the log directory move is paused; retrying");
                     PAUSE
                 }
                 Ok(Err(error)) => return MoveEnd::Failed(error),

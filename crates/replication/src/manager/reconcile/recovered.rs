@@ -27,7 +27,7 @@ impl ReplicaManager {
             offline.iter().filter(is_back).count()
         };
         if back > 0 {
-            tracing::info!(replicas = back, "replicas that had been offline are back");
+            tracing::info!(replicas = back, "offline replicas are back online");
             self.shared.failures.send_modify(|changes| *changes += 1);
         }
     }

@@ -39,7 +39,7 @@ pub(crate) async fn replicate(
     check_status(response.headers())?;
     if !response.status().is_success() {
         return Err(Status::unavailable(format!(
-            "the leader answers HTTP {}",
+            "the leader responded with HTTP status {}",
             response.status()
         )));
     }

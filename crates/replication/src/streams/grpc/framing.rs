@@ -75,13 +75,13 @@ impl Decoder {
     fn take_prefix(&mut self) -> Result<usize, Status> {
         if self.received.get_u8() != UNCOMPRESSED {
             return Err(Status::internal(
-                "the leader's message is compressed, which was not offered",
+                "the leader's message is compressed, but the follower did not offer compression",
             ));
         }
         match self.received.get_u32() as usize {
             len @ ..=MESSAGE_BYTES => Ok(len),
             len => Err(Status::out_of_range(format!(
-                "the leader's message has {len} bytes, and {MESSAGE_BYTES} is the most"
+                "the leader's message has {len} bytes, which exceeds the limit of {MESSAGE_BYTES}"
             ))),
         }
     }

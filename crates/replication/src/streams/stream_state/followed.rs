@@ -59,7 +59,7 @@ pub(super) struct FollowedPartition {
     pub(super) compaction: CompactionProgress,
     /// The leader's latest bounds.
     removal: RemovalBounds,
-    /// The bounds that the replica was last given in this conversation.
+    /// The bounds that the replica was last given in this session.
     pub(super) applied_removal: Option<RemovalBounds>,
     /// Whether the partition is in the queue of partitions to report to the leader.
     pub(super) queued: bool,

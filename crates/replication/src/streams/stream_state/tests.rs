@@ -88,7 +88,7 @@ fn deposed_while_reading(is_careless: bool) {
     assert_eq!(
         world.stream(lane).reads.len(),
         1,
-        "judged, and waiting for the disk"
+        "validated, and waiting for the disk"
     );
     world.step(&Step::ElectUnheard {
         partition: 0,
@@ -188,7 +188,7 @@ fn the_high_watermark_is_told_without_credit() {
     world.with(0, |model| model.leader_start = 1);
     world.leader_progressed(partition(0));
     world.on(lane, &[Act::LeaderAction]);
-    assert_eq!(world.stream(lane).to_follower.len(), 2, "positions are news");
+    assert_eq!(world.stream(lane).to_follower.len(), 2, "offsets are still sent");
     world.stream(lane).leader.on_credit(WINDOW);
     world.on(lane, &[Act::LeaderAction]);
     assert_eq!(world.stream(lane).reads.len(), 1, "credit brings the read");
