@@ -18,7 +18,7 @@ use std::{
     ffi::OsString,
     path::Path,
     sync::{Arc, Weak, atomic::Ordering},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use parking_lot::MutexGuard;
@@ -178,14 +178,17 @@ impl Log {
         Ok(expired)
     }
 
-    /// Removes the files of segments that were deleted `file.delete.delay.ms` ago. Returns how many
-    /// files went. A [`LogManager`](crate::LogManager) sees to it for its logs; of any other, its owner does.
+    /// Removes the files of segments that were deleted `file.delete.delay.ms` ago, or all of them if the disk is full.
+    /// Returns how many files went. A [`LogManager`](crate::LogManager) sees to it for its logs; of any other, its owner does.
     pub fn remove_deleted(&self) -> usize {
         let some_left = !self.unlisted.lock().is_empty() && self.check_open().is_ok();
         if some_left && let Err(error) = self.discard(&self.structure.lock(), Vec::new()) {
             tracing::warn!(log = %self.files.dir().display(), %error, "deleted segments keep their names for now");
         }
-        let delay = self.config.load().file_delete_delay;
+        let delay = match self.full_disk() {
+            Some(_) => Duration::ZERO,
+            None => self.config.load().file_delete_delay,
+        };
         // Nobody who deletes more waits until these are gone.
         let due: Vec<_> = self
             .deleted

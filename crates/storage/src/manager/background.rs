@@ -23,6 +23,8 @@ use crate::{
 const SETTLING_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the sizes of all logs are added up, for a gauge that is usually read every 15 s.
 const SIZES_INTERVAL: Duration = Duration::from_secs(10);
+/// The longest wait for retention while a disk is full.
+const FULL_DISK_RETENTION_INTERVAL: Duration = Duration::from_secs(10);
 /// How often directories are looked at: a failing one is offline about this much later at the latest.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -277,6 +279,10 @@ impl Upkeep {
         if self.schedule.probe <= now {
             manager.directories.iter().for_each(DataDirectory::probe);
             manager.look_for_room();
+            if !manager.full_directories().is_empty() {
+                manager.expedite_removals(now);
+                self.schedule.retention = self.schedule.retention.min(now + FULL_DISK_RETENTION_INTERVAL);
+            }
             self.schedule.probe = next_round(now, PROBE_INTERVAL);
         }
         if self.schedule.retention <= now {

@@ -35,6 +35,8 @@ struct Removal {
     due: Monotonic,
     /// The log that it was, where that is known: whoever still has it may be reading.
     log: Option<Weak<Log>>,
+    /// An attempt has failed, so the next one waits even if the disk is full.
+    is_retry: bool,
 }
 
 impl Remover {
@@ -80,7 +82,12 @@ pub(super) fn run(manager: &Weak<LogManager>, signal: &Signal) {
 
 impl LogManager {
     pub(super) fn schedule_removal(&self, path: PathBuf, due: Monotonic) {
-        self.remover.schedule(Removal { path, due, log: None });
+        self.remover.schedule(Removal {
+            path,
+            due,
+            log: None,
+            is_retry: false,
+        });
     }
 
     /// Of a log whose directory has been renamed, after its `file.delete.delay.ms`.
@@ -89,7 +96,30 @@ impl LogManager {
             path: log.dir(),
             due: Monotonic::now() + log.config().file_delete_delay,
             log: Some(Arc::downgrade(log)),
+            is_retry: false,
         });
+    }
+
+    /// Ends the delay of deleted partitions on full disks, because producers are waiting for their space.
+    pub(super) fn expedite_removals(&self, now: Monotonic) {
+        for home in self
+            .directories
+            .iter()
+            .filter(|home| home.health().full().is_some())
+        {
+            let mut removals = self.remover.directories.lock();
+            let mut expedited = false;
+            for removal in removals.iter_mut() {
+                if !removal.is_retry && removal.due > now && removal.path.starts_with(home.path()) {
+                    removal.due = now;
+                    expedited = true;
+                }
+            }
+            drop(removals);
+            if expedited {
+                self.remover.thread.wake();
+            }
+        }
     }
 
     /// Removes the directories whose time has come by `now`; one that cannot be removed is tried again. What a close leaves, the
@@ -113,7 +143,11 @@ impl LogManager {
                 Err(error) => {
                     tracing::warn!(dir = %removal.path.display(), %error, "not removed, will be tried again");
                     let due = now + self.config.file_delete_delay;
-                    self.remover.directories.lock().push(Removal { due, ..removal });
+                    self.remover.directories.lock().push(Removal {
+                        due,
+                        is_retry: true,
+                        ..removal
+                    });
                 }
             }
         }

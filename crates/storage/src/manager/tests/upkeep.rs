@@ -40,6 +40,47 @@ fn checkpoints_are_written_and_deleted_partitions_removed() {
 }
 
 #[test]
+fn a_full_disk_frees_deleted_data_without_the_delay() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (manager, _) = LogManager::open(config(dir.path()), BOOT).expect("new");
+    manager.set_disk_reserve(Some(0));
+    let deleted = partition(1);
+    let [trimmed, _] = [partition(0), deleted].map(|partition| {
+        let log = create(&manager, partition, "orders");
+        log.set_config(LogConfig {
+            file_delete_delay: Duration::from_secs(3600),
+            ..LogConfig::default()
+        });
+        append(&log, "a value");
+        log.roll(0).expect("roll");
+        log
+    });
+    trimmed.advance_log_start(Offset(1)).expect("deleted");
+    manager.delete(deleted).expect("delete");
+    let waiting = || {
+        (
+            ending_with(&trimmed.dir(), ".deleted"),
+            ending_with(dir.path(), "-delete"),
+        )
+    };
+
+    manager.look_for_room();
+    manager.expedite_removals(Monotonic::now());
+    manager.remove_due(Monotonic::now());
+    trimmed.remove_deleted();
+    assert!(
+        matches!(waiting(), (1.., 1)),
+        "the delay applies while there is space: {:?}",
+        waiting()
+    );
+
+    manager.set_disk_reserve(Some(1 << 60));
+    manager.background(|_| None).expect("threads");
+    wait_until("the space is freed", || waiting() == (0, 0));
+    manager.close(None);
+}
+
+#[test]
 fn retention_stops_at_the_high_watermark() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = LogManager::open(quick(dir.path()), BOOT).expect("new");
