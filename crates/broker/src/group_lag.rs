@@ -1,7 +1,11 @@
-//! How far the groups of this broker lag, for `/metrics`: measured every few seconds, from what is
-//! committed and from the ends of the partitions, which other leaders are asked for in one call each.
+//! Measures the lag of this broker's groups every few seconds, for `/metrics`, the console and `ottla top`.
+//!
+//! Lag in records is the distance from the committed offset to the partition's end, as in Kafka's tools. An assigned
+//! partition without a commit counts from its first offset. Lag in seconds is the age of the first record that the group
+//! can still read, estimated from earlier ends of the partition.
 
 mod history;
+mod unread;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write;
@@ -9,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::grpc::v1::offset_query::At;
-use protocol::grpc::v1::{LatestOffset, OffsetQuery};
+use protocol::grpc::v1::{EarliestOffset, LatestOffset, OffsetQuery};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
@@ -20,6 +24,7 @@ use crate::service::{Leaders, Reach};
 use coordinator::group::{GROUP_STATES, GroupLag, GroupShard};
 pub(crate) use history::LagHistory;
 use history::Measured;
+use unread::FirstUnread;
 
 /// Between two measurements.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -28,12 +33,14 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const SAMPLES: usize = 60;
 /// A topic's name and a partition of it.
 type Place = (Arc<str>, i32);
+/// A partition and the offset committed for it, if any.
+type Position = (Place, Option<i64>);
 
 /// Measures until `stop`, and keeps `shown` to what was found.
 pub(crate) async fn measure(broker: Arc<BrokerContext>, shown: PassingSeries, stop: CancellationToken) {
     let mut clock = tokio::time::interval(INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut ends = Ends::default();
+    let (mut ends, mut unread) = (Ends::default(), FirstUnread::default());
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -42,20 +49,39 @@ pub(crate) async fn measure(broker: Arc<BrokerContext>, shown: PassingSeries, st
         let shards = broker.groups.look_at_all(GroupShard::lag_view).await;
         let found: Vec<GroupLag> = shards.into_iter().flat_map(|view| view.groups).collect();
         report_groups(&found);
-        let places: BTreeSet<Place> = found
-            .iter()
-            .flat_map(|group| &group.offsets)
-            .map(|(topic, partition, _)| (Arc::clone(topic), partition.get()))
-            .collect();
-        let answered = ask(&broker, &places).await;
+        let positions: BTreeSet<Position> = found.iter().flat_map(positions).collect();
+        let places: BTreeSet<Place> = positions.iter().map(|(place, _)| place.clone()).collect();
+        let (starts, latest) = tokio::join!(
+            offsets_at(&broker, &places, At::Earliest(EarliestOffset {})),
+            offsets_at(&broker, &places, At::Latest(LatestOffset {})),
+        );
         let now = Instant::now();
-        ends.take(now, &places, answered);
-        broker
-            .lag_history
-            .take(now, broker.clock.stamp_ms(), measured(&found, &ends, now));
-        // All of them anew: what was not found is not shown any more.
-        shown.show(&render(&found, &ends, Instant::now()));
+        let searches = unread.plan(now, positions, &starts, &latest);
+        let queries = searches.iter().map(|((place, _), from)| OffsetQuery {
+            first_record_from: Some(*from),
+            ..query(place, At::Earliest(EarliestOffset {}))
+        });
+        let results = Leaders(&broker)
+            .find_offsets(queries.collect(), Reach::Cluster)
+            .await;
+        for ((position, _), result) in searches.iter().zip(results) {
+            unread.record(now, position, result.offset);
+        }
+        ends.take(now, &places, latest);
+        let measured = measured(&found, &ends, &unread, now);
+        // Replaces every series, so those of groups that are gone disappear.
+        shown.show(&render(&measured));
+        broker.lag_history.take(now, broker.clock.stamp_ms(), measured);
     }
+}
+
+/// Where the group is in each partition that it has committed for or is assigned.
+fn positions(group: &GroupLag) -> impl Iterator<Item = Position> + '_ {
+    let committed = group.offsets.iter();
+    let committed =
+        committed.map(|(topic, index, offset)| ((Arc::clone(topic), index.get()), Some(offset.get())));
+    let uncommitted = group.uncommitted.iter();
+    committed.chain(uncommitted.map(|(topic, index)| ((Arc::clone(topic), index.get()), None)))
 }
 
 fn report_groups(found: &[GroupLag]) {
@@ -68,18 +94,18 @@ fn report_groups(found: &[GroupLag]) {
     }
 }
 
-/// The ends of partitions, where their leaders say them.
-async fn ask(broker: &BrokerContext, places: &BTreeSet<Place>) -> BTreeMap<Place, i64> {
-    let queries = places
-        .iter()
-        .map(|(topic, partition)| OffsetQuery {
-            topic: topic.to_string(),
-            partition: *partition,
-            at: Some(At::Latest(LatestOffset {})),
-            read_committed: false,
-            first_record_from: None,
-        })
-        .collect();
+fn query((topic, partition): &Place, at: At) -> OffsetQuery {
+    OffsetQuery {
+        topic: topic.to_string(),
+        partition: *partition,
+        at: Some(at),
+        ..OffsetQuery::default()
+    }
+}
+
+/// The offsets of the partitions whose leaders respond.
+async fn offsets_at(broker: &BrokerContext, places: &BTreeSet<Place>, at: At) -> BTreeMap<Place, i64> {
+    let queries = places.iter().map(|place| query(place, at)).collect();
     let answers = Leaders(broker).find_offsets(queries, Reach::Cluster).await;
     places
         .iter()
@@ -88,13 +114,17 @@ async fn ask(broker: &BrokerContext, places: &BTreeSet<Place>) -> BTreeMap<Place
         .collect()
 }
 
-/// The lags of each group, where the ends of its partitions are known.
-fn measured(found: &[GroupLag], ends: &Ends, now: Instant) -> Vec<Measured> {
+/// The lag of each group in the partitions whose offsets are known.
+fn measured(found: &[GroupLag], ends: &Ends, unread: &FirstUnread, now: Instant) -> Vec<Measured> {
     let groups = found.iter().map(|group| {
-        let places = group.offsets.iter().filter_map(|(topic, partition, committed)| {
-            let place = (Arc::clone(topic), partition.get());
-            let lag = ends.lag(&place, committed.get(), now)?;
-            Some((place, committed.get(), lag))
+        let places = positions(group).filter_map(|position| {
+            let (counted_from, first_unread) = unread.offsets(&position)?;
+            let (place, committed) = position;
+            let lag = Lag {
+                records: ends.lag(&place, counted_from, now)?.records,
+                ..ends.lag(&place, first_unread, now)?
+            };
+            Some((place, committed, lag))
         });
         Measured {
             group: group.group.as_str().to_owned(),
@@ -104,20 +134,17 @@ fn measured(found: &[GroupLag], ends: &Ends, now: Instant) -> Vec<Measured> {
     groups.collect()
 }
 
-/// The lags in Prometheus' text format; nothing where there is none.
-fn render(found: &[GroupLag], ends: &Ends, now: Instant) -> String {
+/// The lag in Prometheus' text format; empty if nothing was measured.
+fn render(measured: &[Measured]) -> String {
     let mut series = Vec::new();
-    for group in found {
-        let name = label_value(group.group.as_str());
-        for (topic, partition, committed) in &group.offsets {
-            let place = (Arc::clone(topic), partition.get());
-            if let Some(lag) = ends.lag(&place, committed.get(), now) {
-                let topic = label_value(topic);
-                series.push((
-                    format!(r#"group="{name}",topic="{topic}",partition="{partition}""#),
-                    lag,
-                ));
-            }
+    for group in measured {
+        let name = label_value(&group.group);
+        for ((topic, partition), _, lag) in &group.places {
+            let topic = label_value(topic);
+            series.push((
+                format!(r#"group="{name}",topic="{topic}",partition="{partition}""#),
+                lag,
+            ));
         }
     }
     let mut text = String::new();
@@ -143,7 +170,10 @@ fn render(found: &[GroupLag], ends: &Ends, now: Instant) -> String {
 /// How far one group is behind on one partition.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Lag {
+    /// Offsets up to the end, with or without a record.
     records: i64,
+    /// Offsets from the first unread record to the end. Zero if the group has caught up.
+    unread: i64,
     behind: Duration,
 }
 
@@ -178,6 +208,7 @@ impl Ends {
         if records == 0 {
             return Some(Lag {
                 records,
+                unread: records,
                 behind: Duration::ZERO,
             });
         }
@@ -193,6 +224,7 @@ impl Ends {
         };
         Some(Lag {
             records,
+            unread: records,
             behind: now.saturating_duration_since(wrote),
         })
     }
@@ -324,9 +356,44 @@ ottla_group_lag_seconds{group="g",topic="orders",partition="0"} 5
 ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
 
 "#;
-        assert_eq!(render(&found, &ends, now), shown);
+        let mut unread = FirstUnread::default();
+        let all = found.iter().flat_map(positions).collect();
+        unread.plan(now, all, &BTreeMap::new(), &BTreeMap::new());
+        let page = |found| render(&measured(found, &ends, &unread, now));
+        assert_eq!(page(&found), shown);
         // The group has died, or is another broker's by now.
-        assert!(!render(&found[1..], &ends, now).contains("group=\"g\""));
-        assert_eq!(render(&[], &ends, now), "");
+        assert!(!page(&found[1..]).contains("group=\"g\""));
+        assert_eq!(page(&[]), "");
+    }
+
+    #[test]
+    fn lag_counts_uncommitted_partitions_and_only_readable_records_age() {
+        let (ends, place, now) = sampled(&[100, 200, 300]);
+        let lag = |committed: Option<i64>, start, first_record| {
+            let (topic, index) = (Arc::clone(&place.0), PartitionIndex(0));
+            let mut group = GroupLag {
+                group: "g".into(),
+                kind: coordinator::group::GroupKind::Classic,
+                state: "Stable",
+                members: 1,
+                offsets: Vec::new(),
+                uncommitted: Vec::new(),
+            };
+            match committed {
+                Some(offset) => group.offsets.push((topic, index, Offset(offset))),
+                None => group.uncommitted.push((topic, index)),
+            }
+            let at = |offset| BTreeMap::from([(place.clone(), offset)]);
+            let mut unread = FirstUnread::default();
+            for (position, _) in unread.plan(now, positions(&group).collect(), &at(start), &at(300)) {
+                unread.record(now, &position, Some(first_record));
+            }
+            let (_, _, lag) = measured(&[group], &ends, &unread, now)[0].places[0];
+            (lag.records, lag.unread, lag.behind.as_secs())
+        };
+        assert_eq!(lag(None, 200, 200), (100, 100, 10), "no commit");
+        assert_eq!(lag(Some(299), 0, 300), (1, 0, 0), "only a marker");
+        assert_eq!(lag(Some(10), 300, 300), (290, 0, 0), "everything is deleted");
+        assert_eq!(lag(Some(10), 250, 250), (290, 50, 5), "some records are deleted");
     }
 }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use protocol::grpc::v1::{DescribeGroupLagResponse, LagSample, LagTrend, PartitionLag};
 use tokio::time::Instant;
 
-use super::{Lag, Place};
+use super::{INTERVAL, Lag, Place};
 
 /// Between two samples that are kept.
 const APART: Duration = Duration::from_secs(30);
@@ -21,6 +21,11 @@ const SAMPLES: usize = 120;
 const RECENT: Duration = Duration::from_secs(300);
 /// For how long a committed offset stands still until its reader counts as stuck.
 const STUCK: Duration = Duration::from_secs(180);
+/// A group that is at most this far behind is keeping up: clients commit every five seconds by default, and the lag in
+/// seconds is an estimate.
+const KEEPING_UP: Duration = Duration::from_secs(15);
+/// How long a group counts as keeping up afterwards, so that it may commit rarely.
+const COMMIT_PAUSE: Duration = Duration::from_secs(60);
 /// What must change of a lag to count: this part of it, and so many records.
 const NOTABLE: (f64, f64) = (0.1, 10.0);
 
@@ -28,7 +33,7 @@ const NOTABLE: (f64, f64) = (0.1, 10.0);
 pub(super) struct Measured {
     pub(super) group: String,
     /// What is committed, and how far that is behind.
-    pub(super) places: Vec<(Place, i64, Lag)>,
+    pub(super) places: Vec<(Place, Option<i64>, Lag)>,
 }
 
 /// The last hour. A clone is a handle to the same.
@@ -41,6 +46,8 @@ struct Course {
     /// The last one is the newest, and replaced until it is [`APART`] from the one before.
     samples: VecDeque<Sample>,
     places: BTreeMap<Place, Standing>,
+    /// The last measurement at which the group was [`KEEPING_UP`].
+    kept_up_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -48,15 +55,18 @@ struct Sample {
     at: Instant,
     at_ms: i64,
     records: u64,
+    unread: u64,
     behind: Duration,
 }
 
 /// Of one partition that a group reads.
 #[derive(Clone, Copy, Debug)]
 struct Standing {
-    committed: i64,
+    committed: Option<i64>,
     /// Since when it is that.
     since: Instant,
+    /// Since when records have been waiting at this committed offset.
+    waiting_since: Option<Instant>,
     lag: Lag,
 }
 
@@ -83,7 +93,7 @@ impl LagHistory {
             timestamp_ms: sample.at_ms,
             records: sample.records,
             seconds: sample.behind.as_secs_f64(),
-            caught_up: sample.records == 0,
+            caught_up: sample.unread == 0,
         });
         let partitions = course
             .places
@@ -106,16 +116,18 @@ impl LagHistory {
 }
 
 impl Course {
-    fn take(&mut self, now: Instant, now_ms: i64, places: Vec<(Place, i64, Lag)>) {
+    fn take(&mut self, now: Instant, now_ms: i64, places: Vec<(Place, Option<i64>, Lag)>) {
         let mut before = std::mem::take(&mut self.places);
         for (place, committed, lag) in places {
             let known = before.remove(&place).filter(|known| known.committed == committed);
             let since = known.map_or(now, |known| known.since);
+            let waiting_since = known.and_then(|known| known.waiting_since).unwrap_or(now);
             self.places.insert(
                 place,
                 Standing {
                     committed,
                     since,
+                    waiting_since: (lag.unread > 0).then_some(waiting_since),
                     lag,
                 },
             );
@@ -128,6 +140,11 @@ impl Course {
                 .values()
                 .map(|place| place.lag.records.unsigned_abs())
                 .sum(),
+            unread: self
+                .places
+                .values()
+                .map(|place| place.lag.unread.unsigned_abs())
+                .sum(),
             behind: self
                 .places
                 .values()
@@ -135,6 +152,9 @@ impl Course {
                 .max()
                 .unwrap_or_default(),
         };
+        if sample.behind <= KEEPING_UP {
+            self.kept_up_at = Some(now);
+        }
         let mut newest = self.samples.iter().rev();
         if let (Some(last), Some(settled)) = (newest.next(), newest.next())
             && last.at - settled.at < APART
@@ -151,22 +171,30 @@ impl Course {
         let Some(last) = self.samples.back() else {
             return LagTrend::TrendUnknown;
         };
-        let is_stuck = |place: &Standing| place.lag.records > 0 && last.at - place.since >= STUCK;
+        let is_stuck = |place: &Standing| place.waiting_since.is_some_and(|since| last.at - since >= STUCK);
         if self.places.values().any(is_stuck) {
             return LagTrend::Stuck;
         }
         let recent = self.samples.iter().filter(|sample| last.at - sample.at <= RECENT);
-        let records: Vec<f64> = recent.map(|sample| sample.records as f64).collect();
-        if records.len() < 3 {
+        let recent: Vec<&Sample> = recent.collect();
+        if recent.len() < 3 {
             return LagTrend::TrendUnknown;
         }
-        // Halves, not ends: a consumer that commits now and then makes a saw.
-        let mean = |part: &[f64]| part.iter().sum::<f64>() / part.len() as f64;
-        let (earlier, later) = records.split_at(records.len() / 2);
-        let (earlier, later) = (mean(earlier), mean(later));
+        // Compares the means of two halves, because periodic commits make the lag a sawtooth.
+        let halves = |value: fn(&Sample) -> f64| {
+            let mean =
+                |part: &[&Sample]| part.iter().map(|sample| value(sample)).sum::<f64>() / part.len() as f64;
+            let (earlier, later) = recent.split_at(recent.len() / 2);
+            (mean(earlier), mean(later))
+        };
+        // More traffic raises the lag in records of any consumer. It falls behind only if records also wait longer.
+        let (earlier_seconds, later_seconds) = halves(|sample| sample.behind.as_secs_f64());
+        let keeps_up = self.kept_up_at.is_some_and(|at| last.at - at <= COMMIT_PAUSE)
+            || later_seconds - earlier_seconds < INTERVAL.as_secs_f64() / 2.0;
+        let (earlier, later) = halves(|sample| sample.unread as f64);
         let notable = (earlier.max(later) * NOTABLE.0).max(NOTABLE.1);
         match later - earlier {
-            more if more > notable => LagTrend::FallingBehind,
+            more if more > notable && !keeps_up => LagTrend::FallingBehind,
             less if less < -notable => LagTrend::CatchingUp,
             _ => LagTrend::Steady,
         }
@@ -181,19 +209,59 @@ mod tests {
 
     /// A group whose lag and committed offset are these, one measurement after the other.
     fn course(rounds: impl IntoIterator<Item = (i64, i64)>) -> LagHistory {
+        let rounds = rounds.into_iter();
+        history(rounds.map(|(records, committed)| (lag(records, records), committed)))
+    }
+
+    fn lag(records: i64, seconds: i64) -> Lag {
+        Lag {
+            records,
+            unread: records,
+            behind: Duration::from_secs(seconds.unsigned_abs()),
+        }
+    }
+
+    fn history(rounds: impl IntoIterator<Item = (Lag, i64)>) -> LagHistory {
         let (history, start) = (LagHistory::default(), Instant::now());
-        for (round, (records, committed)) in (0_u32..).zip(rounds) {
-            let lag = Lag {
-                records,
-                behind: Duration::from_secs(records.unsigned_abs()),
-            };
+        for (round, (lag, committed)) in (0_u32..).zip(rounds) {
             let measured = Measured {
                 group: "g".to_owned(),
-                places: vec![((Arc::from("orders"), 0), committed, lag)],
+                places: vec![((Arc::from("orders"), 0), Some(committed), lag)],
             };
             history.take(start + ROUND * round, i64::from(round) * 10_000, vec![measured]);
         }
         history
+    }
+
+    /// Checks the trend after each of the first 60 measurements.
+    fn never_alarms(case: &str, round: fn(i64) -> (Lag, i64)) {
+        for count in 1..=60 {
+            let trend = history((0..count).map(round)).of("g").expect("measured").trend();
+            let alarms = matches!(trend, LagTrend::FallingBehind | LagTrend::Stuck);
+            assert!(!alarms, "{case}: {trend:?} after {count} measurements");
+        }
+    }
+
+    #[test]
+    fn a_consumer_that_keeps_up_is_neither_falling_behind_nor_stuck() {
+        never_alarms("traffic begins after a long pause", |round| match round {
+            ..30 => (lag(0, 0), 0),
+            _ => (lag(5000, 5), round - 30),
+        });
+        never_alarms("traffic grows", |round| (lag(1000 * round, 4), round));
+        never_alarms("a constant delay", |round| (lag(1000 * round, 40), round));
+        never_alarms("one commit a minute", |round| {
+            (lag(1000 * (round % 6), 10 * (round % 6)), round / 6)
+        });
+        never_alarms("only markers", |round| {
+            (
+                Lag {
+                    records: 50 * round,
+                    ..lag(0, 0)
+                },
+                5,
+            )
+        });
     }
 
     fn trend(rounds: impl IntoIterator<Item = (i64, i64)>) -> LagTrend {

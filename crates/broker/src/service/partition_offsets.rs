@@ -1,5 +1,7 @@
 //! Offsets of partitions (first, last, by time), asked of whoever leads them.
 
+mod first_record;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -16,6 +18,7 @@ use super::access::Grant;
 use super::{Reach, Service};
 use crate::context::BrokerContext;
 use crate::peers::{code_of, kafka_error};
+use first_record::first_record;
 
 /// How long leaders are looked for and asked: nothing here takes longer.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -167,7 +170,10 @@ impl Leaders<'_> {
             Isolation::ReadUncommitted
         };
         let offset = match query.at {
-            Some(At::Earliest(_)) => replica.earliest(None).map(|(offset, _)| Some(offset)),
+            Some(At::Earliest(_)) => match query.first_record_from {
+                Some(from) => first_record(&replica, Offset(from)).await.map(Some),
+                None => replica.earliest(None).map(|(offset, _)| Some(offset)),
+            },
             Some(At::Latest(_)) | None => replica.latest(None, isolation).map(|(offset, _)| Some(offset)),
             Some(At::TimestampMs(time)) => replica
                 .offset_for_timestamp(time, None, isolation)

@@ -1,10 +1,14 @@
 //! The lag of groups among the metrics of a running broker, in records and in seconds.
 
+use kafka_protocol::messages::HeartbeatRequest;
+
 use crate::{
     ground::{produce, topic, wait_for},
+    group_administration::rows,
     group_offsets::commit,
-    groups::coordinator,
+    groups::{coordinator, join, sync_request},
     support::{DevNode, batch},
+    transactions::{Writer, stable},
 };
 
 /// A series of one partition, as long as it is shown.
@@ -36,4 +40,60 @@ fn lag_in_records_and_in_seconds() {
 
     assert_eq!(commit(&mut client, 9, group, &topic.name, 5).0, 0);
     wait_for("no lag", || (records(), seconds()) == (Some(0.0), Some(0.0)));
+}
+
+#[test]
+fn an_assigned_partition_without_a_commit_has_lag() {
+    let (node, group) = (DevNode::shared(), "never-commits");
+    let topic = topic(&node, "of-never-commits");
+    let mut client = coordinator(&node, group);
+    produce(&mut client, &topic, batch(&[b"a", b"b", b"c"]));
+    let member = join(&mut client, 9, group).member_id;
+    let mut sync = sync_request(5, group, &member);
+    // Version 0, one topic, its partition 0, no user data.
+    let name = topic.name.as_bytes();
+    let head = [
+        0,
+        0,
+        0,
+        0,
+        0,
+        1,
+        0,
+        u8::try_from(name.len()).expect("a short name"),
+    ];
+    sync.assignments[0].assignment = [&head[..], name, &[0, 0, 0, 1, 0, 0, 0, 0], &[0xff; 4]]
+        .concat()
+        .into();
+    assert_eq!(client.call(5, &sync).error_code, 0);
+    let heartbeat = HeartbeatRequest::default()
+        .with_group_id(sync.group_id)
+        .with_generation_id(1)
+        .with_member_id(member);
+    wait_for("a lag", || {
+        assert_eq!(client.call(0, &heartbeat).error_code, 0);
+        shown(&node, "ottla_group_lag", group, &topic.name) == Some(3.0)
+    });
+    let row = &rows(&node, &["lag", group])[0];
+    assert!(row["committed_offset"].is_null() && row["lag"] == 3, "{row}");
+}
+
+#[test]
+fn markers_and_aborted_records_do_not_age() {
+    let (node, group) = (DevNode::shared(), "before-markers");
+    let topic = topic(&node, "of-before-markers");
+    let mut writer = Writer::new(&node, 4, "aborts-before-markers");
+    assert_eq!(writer.write(12, &topic), (0, 0));
+    assert_eq!(writer.end(5, false), 0);
+    wait_for("the marker", || stable(&node, 17, &topic).0 == 2);
+    let mut client = coordinator(&node, group);
+    assert_eq!(commit(&mut client, 9, group, &topic.name, 0).0, 0);
+    // The first measurement shows zero seconds for any lag. A real record shows when the second has happened.
+    let other = crate::ground::topic(&node, "beside-before-markers");
+    produce(&mut client, &other, batch(&[b"v"]));
+    assert_eq!(commit(&mut client, 9, group, &other.name, 0).0, 0);
+    let seconds = |topic: &str| shown(&node, "ottla_group_lag_seconds", group, topic);
+    wait_for("two measurements", || seconds(&other.name) > Some(0.0));
+    assert_eq!(seconds(&topic.name), Some(0.0));
+    assert_eq!(shown(&node, "ottla_group_lag", group, &topic.name), Some(2.0));
 }

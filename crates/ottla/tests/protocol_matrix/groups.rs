@@ -88,7 +88,7 @@ fn join_request(version: i16, group: &str, member: &str) -> JoinGroupRequest {
 }
 
 /// Joins as the only member, the way the version asks for.
-fn join(client: &mut Client, version: i16, group: &str) -> JoinGroupResponse {
+pub(crate) fn join(client: &mut Client, version: i16, group: &str) -> JoinGroupResponse {
     let first = client.call(version, &join_request(version, group, ""));
     if version < 4 {
         return first;
@@ -129,7 +129,7 @@ pub(crate) fn join_group(node: &DevNode, version: i16) {
     }
 }
 
-fn sync_request(version: i16, group: &str, member: &str) -> SyncGroupRequest {
+pub(crate) fn sync_request(version: i16, group: &str, member: &str) -> SyncGroupRequest {
     let assignment = SyncGroupRequestAssignment::default()
         .with_member_id(text(member))
         .with_assignment(Bytes::from_static(ASSIGNMENT));

@@ -121,7 +121,7 @@ impl Writer {
 }
 
 /// The last stable offset and the first offsets of aborted transactions, as a reader of committed records is told.
-fn stable(node: &DevNode, version: i16, topic: &Topic) -> (i64, Option<Vec<i64>>) {
+pub(crate) fn stable(node: &DevNode, version: i16, topic: &Topic) -> (i64, Option<Vec<i64>>) {
     let request = fetch_request(version, topic, 0).with_isolation_level(1);
     let answer = node.client().call::<FetchRequest>(version, &request);
     let partition = &answer.responses[0].partitions[0];

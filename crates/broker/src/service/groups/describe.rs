@@ -10,7 +10,8 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::ErrorCode;
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{
-    DescribeGroupRequest, DescribeGroupResponse, GroupMember, GroupOffset, LatestOffset, OffsetQuery,
+    DescribeGroupRequest, DescribeGroupResponse, EarliestOffset, GroupMember, GroupOffset, LatestOffset,
+    OffsetQuery,
 };
 use security::acl::Operation;
 use tonic::{Response, Status};
@@ -175,23 +176,31 @@ impl Service {
             }
         }
         let mut offsets: Vec<GroupOffset> = offsets.into_values().collect();
-        let queries = offsets
+        let query = |offset: &GroupOffset, at| OffsetQuery {
+            topic: offset.topic.clone(),
+            partition: offset.partition,
+            at: Some(at),
+            ..OffsetQuery::default()
+        };
+        let ends = offsets
             .iter()
-            .map(|offset| OffsetQuery {
-                topic: offset.topic.clone(),
-                partition: offset.partition,
-                at: Some(At::Latest(LatestOffset {})),
-                read_committed: false,
-                first_record_from: None,
-            })
-            .collect();
-        let ends = self.find_offsets(queries, Reach::Cluster).await;
+            .map(|offset| query(offset, At::Latest(LatestOffset {})));
+        let uncommitted = offsets.iter().filter(|offset| offset.committed_offset.is_none());
+        let starts = uncommitted.map(|offset| query(offset, At::Earliest(EarliestOffset {})));
+        let (ends, starts) = (ends.collect(), starts.collect());
+        let (ends, starts) = tokio::join!(
+            self.find_offsets(ends, Reach::Cluster),
+            self.find_offsets(starts, Reach::Cluster),
+        );
+        let mut starts = starts.into_iter();
         for (offset, end) in offsets.iter_mut().zip(ends) {
+            // Without a commit, every retained record counts as unread.
+            let position = offset.committed_offset.or_else(|| starts.next()?.offset);
             offset.end_offset = end.offset;
             offset.lag = end
                 .offset
-                .zip(offset.committed_offset)
-                .map(|(end, committed)| (end - committed).max(0));
+                .zip(position)
+                .map(|(end, position)| (end - position).max(0));
         }
         offsets
     }

@@ -1,7 +1,7 @@
 //! How far a group is behind and was over the last hour, as its coordinator has measured it.
 
 use protocol::ErrorCode;
-use protocol::grpc::v1::{DescribeGroupLagRequest, DescribeGroupLagResponse};
+use protocol::grpc::v1::{DescribeGroupLagRequest, DescribeGroupLagResponse, LagSample, LagTrend};
 use security::acl::Operation;
 use tonic::{Code, Response, Status};
 
@@ -69,9 +69,65 @@ impl Service {
         let mut described = self.administer(DescribeLag(request), reach).await;
         // The coordinator has told this broker everything.
         let view = self.view();
+        hide_topics(&mut described, |topic| {
+            view.may_with_topic(topic, Operation::Describe)
+        });
         described
+    }
+}
+
+/// Removes the partitions of topics that are not `visible`. The history and the trend include those partitions, so they
+/// are replaced by one sample of the rest.
+fn hide_topics(lag: &mut DescribeGroupLagResponse, visible: impl Fn(&str) -> bool) {
+    let all = lag.partitions.len();
+    lag.partitions.retain(|partition| visible(&partition.topic));
+    if lag.partitions.len() == all {
+        return;
+    }
+    let records = lag.partitions.iter().map(|partition| partition.records).sum();
+    let newest = lag.samples.last().map(|newest| LagSample {
+        timestamp_ms: newest.timestamp_ms,
+        records,
+        seconds: lag
             .partitions
-            .retain(|lag| view.may_with_topic(&lag.topic, Operation::Describe));
-        described
+            .iter()
+            .map(|partition| partition.seconds)
+            .fold(0.0, f64::max),
+        caught_up: records == 0,
+    });
+    lag.samples = newest.into_iter().collect();
+    lag.set_trend(LagTrend::TrendUnknown);
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::grpc::v1::PartitionLag;
+
+    use super::*;
+
+    #[test]
+    fn totals_reveal_nothing_about_hidden_topics() {
+        let partition = |topic: &str, records| PartitionLag {
+            topic: topic.to_owned(),
+            records,
+            ..PartitionLag::default()
+        };
+        let sample = LagSample {
+            records: 1003,
+            ..LagSample::default()
+        };
+        let whole = DescribeGroupLagResponse {
+            trend: LagTrend::Stuck.into(),
+            samples: vec![sample; 2],
+            partitions: vec![partition("open", 3), partition("secret", 1000)],
+            ..DescribeGroupLagResponse::default()
+        };
+        let mut lag = whole.clone();
+        hide_topics(&mut lag, |_| true);
+        assert_eq!(lag, whole);
+        hide_topics(&mut lag, |topic| topic == "open");
+        assert_eq!(lag.partitions, [partition("open", 3)]);
+        assert_eq!(lag.samples, [LagSample { records: 3, ..sample }]);
+        assert_eq!(lag.trend(), LagTrend::TrendUnknown);
     }
 }

@@ -136,3 +136,18 @@ fn groups_are_listed_by_type_and_state() {
         .collect();
     assert_eq!(kinds, [(GroupKind::Consumer, 2), (GroupKind::Classic, 0)]);
 }
+
+#[test]
+fn assigned_partitions_without_a_commit_are_in_the_lag_view() {
+    let mut bench = bench();
+    bench.ask(9, GroupRequest::CommitOffsets(commit("", -1, "t", 1)));
+    assert!(bench.shard.lag_view().groups[0].uncommitted.is_empty());
+    bench.beat(joins("a", &["t"]));
+    let group = bench.shard.lag_view().groups.remove(0);
+    let uncommitted: Vec<_> = group
+        .uncommitted
+        .iter()
+        .map(|(_, partition)| partition.0)
+        .collect();
+    assert_eq!((group.offsets.len(), uncommitted), (1, vec![1, 2, 3, 4, 5]));
+}

@@ -1,0 +1,146 @@
+//! Tracks the first record after each committed offset, and decides when to ask the leader to search for it.
+//!
+//! A search reads from the leader's disk, so results are kept and the searches per measurement are limited. Until a position
+//! has been searched, every retained offset after it counts as a record.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Place, Position};
+
+/// The most searches in one measurement.
+const MAX_SEARCHES: usize = 1000;
+/// How long a record that was found is trusted: it can still be aborted or compacted.
+const RECHECK_AFTER: Duration = Duration::from_secs(60);
+/// A position that has just moved is searched only this close to the end. Further back, its consumer is still reading.
+const NEAR_END: i64 = 100;
+
+#[derive(Debug, Default)]
+pub(super) struct FirstUnread(BTreeMap<Position, Progress>);
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
+    /// The partition's first offset, once known.
+    start: Option<i64>,
+    /// The partition's end at the last measurement.
+    end: i64,
+    /// No unread record lies below this offset.
+    next: i64,
+    /// When a search last ended before the partition's end.
+    found_at: Option<Instant>,
+}
+
+impl FirstUnread {
+    /// Takes the current positions and forgets all others. Returns the positions to search, each with the offset to
+    /// search from. `starts` and `ends` lack the partitions whose leaders did not respond.
+    pub(super) fn plan(
+        &mut self,
+        now: Instant,
+        positions: BTreeSet<Position>,
+        starts: &BTreeMap<Place, i64>,
+        ends: &BTreeMap<Place, i64>,
+    ) -> Vec<(Position, i64)> {
+        let mut before = std::mem::take(&mut self.0);
+        let mut due = Vec::new();
+        for position in positions {
+            let (place, committed) = &position;
+            let end = ends.get(place).copied();
+            // An end that moves back means a new or truncated log.
+            let known = before.remove(&position);
+            let known = known.filter(|known| end.is_none_or(|end| end >= known.end));
+            let mut progress = known.unwrap_or_default();
+            progress.start = starts.get(place).copied().or(progress.start);
+            progress.end = end.unwrap_or(progress.end);
+            progress.next = progress.next.max((*committed).max(progress.start).unwrap_or(0));
+            let remaining = end.map_or(0, |end| end - progress.next);
+            let is_trusted = progress.found_at.is_some_and(|at| now - at < RECHECK_AFTER);
+            if remaining > 0 && !is_trusted && (known.is_some() || remaining <= NEAR_END) {
+                // Unmoved positions first: only their lag keeps growing.
+                due.push((
+                    (known.is_none(), progress.found_at),
+                    position.clone(),
+                    progress.next,
+                ));
+            }
+            self.0.insert(position, progress);
+        }
+        due.sort_by_key(|(priority, ..)| *priority);
+        let due = due.into_iter().take(MAX_SEARCHES);
+        due.map(|(_, position, from)| (position, from)).collect()
+    }
+
+    /// Takes the result of a search; `None` if it failed.
+    pub(super) fn record(&mut self, now: Instant, position: &Position, first_record: Option<i64>) {
+        if let Some(progress) = self.0.get_mut(position) {
+            progress.next = progress.next.max(first_record.unwrap_or(0));
+            progress.found_at = (progress.next < progress.end).then_some(now);
+        }
+    }
+
+    /// The offset from which lag in records counts, and the offset of the first unread record.
+    pub(super) fn offsets(&self, position: &Position) -> Option<(i64, i64)> {
+        let progress = self.0.get(position)?;
+        Some((position.1.or(progress.start)?, progress.next))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    /// One measurement of a partition that starts at 0; returns the offsets that were searched from.
+    fn measure(unread: &mut FirstUnread, now: Instant, committed: i64, end: i64, result: i64) -> Vec<i64> {
+        let place: Place = (Arc::from("orders"), 0);
+        let at = |offset| BTreeMap::from([(place.clone(), offset)]);
+        let positions = BTreeSet::from([(place.clone(), Some(committed))]);
+        let searches = unread.plan(now, positions, &at(0), &at(end));
+        for (position, _) in &searches {
+            unread.record(now, position, Some(result));
+        }
+        searches.into_iter().map(|(_, from)| from).collect()
+    }
+
+    #[test]
+    fn a_search_is_repeated_only_when_its_result_may_have_changed() {
+        let (mut unread, now) = (FirstUnread::default(), Instant::now());
+        let later = now + RECHECK_AFTER;
+        assert_eq!(measure(&mut unread, now, 5, 6, 6), [5]);
+        assert!(
+            measure(&mut unread, now, 5, 6, 6).is_empty(),
+            "nothing was appended"
+        );
+        assert_eq!(measure(&mut unread, now, 5, 9, 6), [6]);
+        assert!(
+            measure(&mut unread, now, 5, 10, 6).is_empty(),
+            "a record was found"
+        );
+        assert_eq!(measure(&mut unread, later, 5, 10, 10), [6], "it may be aborted");
+        assert_eq!(measure(&mut unread, later, 5, 7, 5), [5], "a new log");
+        assert!(
+            measure(&mut unread, later, 6, 9000, 6).is_empty(),
+            "it is reading"
+        );
+        assert_eq!(measure(&mut unread, later, 6, 9000, 6), [6], "it has stopped");
+    }
+
+    #[test]
+    fn searches_are_limited_and_take_turns() {
+        let (mut unread, now) = (FirstUnread::default(), Instant::now());
+        let places = (0..)
+            .take(MAX_SEARCHES + 7)
+            .map(|index| (Arc::from("orders"), index));
+        let ends: BTreeMap<Place, i64> = places.map(|place| (place, 1)).collect();
+        for expected in [MAX_SEARCHES, 7, 0] {
+            let positions = ends.keys().map(|place| (place.clone(), Some(0))).collect();
+            let searches = unread.plan(now, positions, &BTreeMap::new(), &ends);
+            assert_eq!(searches.len(), expected);
+            for (position, from) in searches {
+                unread.record(now, &position, Some(from));
+            }
+        }
+    }
+}

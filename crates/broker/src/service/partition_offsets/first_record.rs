@@ -1,0 +1,122 @@
+//! Finds the next record that a consumer would receive, so that lag does not count offsets without one.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use protocol::Offset;
+use protocol::batch::Batches;
+use replication::{FetchRead, Isolation, Partition, ReadRefused};
+use storage::AbortedTransaction;
+
+/// The sizes of the reads of one search. The first is small because its first batch usually has a record.
+const READ_BYTES: [usize; 5] = [1 << 10, 64 << 10, 1 << 20, 1 << 20, 1 << 20];
+
+/// The first offset at or after `from` with a record that is not a marker, aborted or deleted; the high watermark if
+/// there is none. If the search reaches its limit, the result is the offset at which it stopped.
+pub(super) async fn first_record(leader: &Partition, from: Offset) -> Result<Offset, ReadRefused> {
+    let mut next = from.max(leader.earliest(None)?.0);
+    let (end, _) = leader.latest(None, Isolation::ReadUncommitted)?;
+    let (stable, _) = leader.latest(None, Isolation::ReadCommitted)?;
+    for max_bytes in READ_BYTES {
+        if next >= end {
+            break;
+        }
+        let read = FetchRead {
+            from: next,
+            max_bytes,
+            min_one_batch: true,
+            isolation: if next < stable {
+                Isolation::ReadCommitted
+            } else {
+                Isolation::ReadUncommitted
+            },
+            current_leader_epoch: None,
+            last_fetched_epoch: None,
+            from_follower_ok: false,
+        };
+        let fetched = leader.read(read).await?;
+        if fetched.records.is_empty() {
+            // Compaction has removed everything up to the end of what this read may see.
+            next = if next < stable { stable } else { end };
+            continue;
+        }
+        match scan(fetched.records, &fetched.aborted, next) {
+            Scan::Record(offset) => return Ok(offset),
+            Scan::NoneBefore(offset) => next = offset,
+        }
+    }
+    Ok(next.min(end))
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Scan {
+    Record(Offset),
+    NoneBefore(Offset),
+}
+
+/// Looks at batch headers only. `aborted` is ordered by first offset.
+fn scan(batches: Bytes, aborted: &[AbortedTransaction], mut next: Offset) -> Scan {
+    let mut aborted = aborted.iter().peekable();
+    let mut aborting = BTreeSet::new();
+    for batch in Batches::new(batches) {
+        let Ok((header, _)) = batch else {
+            return Scan::Record(next);
+        };
+        while let Some(begun) = aborted.next_if(|begun| begun.first_offset <= header.last_offset()) {
+            aborting.insert(Some(begun.producer_id));
+        }
+        let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
+        if header.is_control() {
+            aborting.remove(&header.producer_id);
+        } else if header.record_count > 0 && !is_aborted {
+            return Scan::Record(next.max(header.base_offset));
+        }
+        next = header.next_offset();
+    }
+    Scan::NoneBefore(next)
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::ProducerId;
+    use protocol::batch::{BatchBuilder, emptied};
+
+    use super::*;
+
+    const TRANSACTIONAL: i16 = 0x10;
+    const MARKER: i16 = 0x30;
+
+    fn batch(offset: i64, attributes: i16) -> Vec<u8> {
+        let builder = BatchBuilder {
+            base_offset: Offset(offset),
+            attributes,
+            producer_id: 7,
+            producer_epoch: 0,
+            ..BatchBuilder::default()
+        };
+        builder.build_records(&[(None, Some(b"v"))])
+    }
+
+    #[test]
+    fn markers_aborted_records_and_compacted_batches_are_skipped() {
+        let aborted = [AbortedTransaction {
+            producer_id: ProducerId(7),
+            first_offset: Offset(1),
+        }];
+        let mut log = vec![
+            batch(0, MARKER),
+            batch(1, TRANSACTIONAL),
+            batch(2, MARKER),
+            emptied(&batch(5, 0)).to_vec(),
+        ];
+        let first = |log: &[Vec<u8>], aborted| scan(log.concat().into(), aborted, Offset(0));
+        assert_eq!(first(&log, &aborted), Scan::NoneBefore(Offset(6)));
+        assert_eq!(first(&log, &[]), Scan::Record(Offset(1)));
+        log.push(batch(9, TRANSACTIONAL));
+        assert_eq!(
+            first(&log, &aborted),
+            Scan::Record(Offset(9)),
+            "its next transaction"
+        );
+    }
+}
