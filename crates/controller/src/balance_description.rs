@@ -32,12 +32,13 @@ pub(crate) fn describe(balance: &Balance, image: &ClusterImage) -> v1::Balance {
         })
     });
     let stuck = balance.stuck.iter().filter_map(|stuck| {
+        let (topic, partition) = (name(stuck.partition)?, stuck.partition.partition.get());
         Some(StuckReplica {
-            topic: name(stuck.partition)?,
-            partition: stuck.partition.partition.get(),
             broker_id: stuck.broker.get(),
             why: stuck.why.to_string(),
-            next_step: stuck.why.next_step(),
+            next_step: stuck.why.next_step(&topic, partition),
+            topic,
+            partition,
         })
     });
     v1::Balance {

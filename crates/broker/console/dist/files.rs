@@ -1,10 +1,10 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-SXZQO3GF.js",
+        path: "console/app-3FGJP4ZU.js",
         media_type: "text/javascript; charset=utf-8",
         caching: Caching::Forever,
-        content: include_bytes!("app-SXZQO3GF.js"),
+        content: include_bytes!("app-3FGJP4ZU.js"),
     },
     ConsoleFile {
         path: "console/chunk-5YF5XTBZ.js",

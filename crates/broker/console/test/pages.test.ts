@@ -132,7 +132,7 @@ test("a broker may be restarted where enough replicas stay in sync", () => {
   assert.deepEqual(afterStopOf(2, [{ ...topic, configs: { "min.insync.replicas": "1" } }], 2), []);
 });
 
-test("a broker that is away is named before what follows from it", () => {
+test("a broker that is down is blamed only for what it causes", () => {
   const health = {
     level: "WARNING" as const,
     summary: "Not all replicas of orders are in sync. And 7 other problems.",
@@ -140,7 +140,9 @@ test("a broker that is away is named before what follows from it", () => {
     offlinePartitions: 0,
     underMinIsrPartitions: 0,
     underReplicatedPartitions: 14,
-    fencedBrokers: [2],
+    fencedBrokers: [2, 3],
+    blamedBrokers: [2],
+    notes: [],
     activeController: 101,
     brokers: 3,
     topics: 1,
@@ -148,8 +150,8 @@ test("a broker that is away is named before what follows from it", () => {
     sizeBytes: "0",
     unavailable: [],
   };
-  assert.equal(headline(health), "Broker 2 is away: replicas are missing in 14 partitions.");
-  assert.equal(headline({ ...health, fencedBrokers: [] }), health.summary);
+  assert.equal(headline(health), "Broker 2 is down: replicas are missing in 14 partitions.");
+  assert.equal(headline({ ...health, blamedBrokers: [] }), health.summary);
   const problem = (kind: string) => ({
     level: "WARNING" as const,
     kind,

@@ -1,16 +1,23 @@
-//! The cluster's health: one sentence, and what is behind it.
+//! The cluster's health: a summary, the problems, and what to do about each.
+//!
+//! Advice states only what the metadata or a broker shows, and its commands are complete and work in that state.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod causes;
+mod partitions;
+mod placement;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::time::Duration;
 
 use futures::future::join_all;
-use metadata::configs::min_insync_replicas;
-use metadata::{ClusterImage, PartitionRegistration, Topic};
+use metadata::ClusterImage;
 use protocol::BrokerId;
 use protocol::grpc::v1::{
     BrokerLogDirectory, DescribeBrokerRequest, DescribeHealthResponse, DiskUse, HealthLevel, HealthProblem,
-    IsrShortfall, TopicFigures,
+    TopicFigures,
 };
 use security::acl::Operation;
 use tokio::time::{Instant, timeout};
@@ -18,6 +25,8 @@ use tonic::Status;
 
 use super::{denied, log_directories};
 use crate::service::{Reach, Service};
+use causes::Causes;
+use partitions::{PartitionProblems, Trouble};
 
 /// How long brokers and controllers have to answer: whoever is slower is part of the picture.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -26,8 +35,8 @@ const MOST_PROBLEMS: usize = 100;
 /// Which part of a disk is free where it is time to act, and where it is late.
 const LITTLE_ROOM: (f64, f64) = (0.1, 0.05);
 /// What helps a full disk.
-const MAKE_ROOM: &str = "Shorten `retention.ms` or `retention.bytes` of large topics, delete what is not needed, or add \
-                         disks or brokers.";
+const MAKE_ROOM: &str = "Lower `retention.ms` or `retention.bytes` of large topics, delete unused topics, or add disks or \
+                         brokers. Deleted data frees its space after `file.delete.delay.ms`, or at once if the disk is full.";
 
 /// The log directories of brokers, or why they are not known.
 type Disks = Vec<(BrokerId, Result<Vec<BrokerLogDirectory>, String>)>;
@@ -58,10 +67,14 @@ async fn look(service: &Service) -> Result<DescribeHealthResponse, Status> {
         join_all(disks),
         service.figures(Reach::Cluster),
     );
-    let leader = quorum.ok().map(|quorum| BrokerId(quorum.leader_id));
+    let quorum = quorum.ok();
+    let leader = quorum.as_ref().map(|quorum| BrokerId(quorum.leader_id));
+    let voters = quorum.iter().flat_map(|quorum| &quorum.voters);
     let seen = Seen {
         image: &image,
         controller: leader.filter(|leader| leader.get() >= 0),
+        voters: voters.map(|voter| BrokerId(voter.node_id)).collect(),
+        configured_voters: service.configured_voters(),
         disks,
         traffic: figures.total(),
     };
@@ -72,77 +85,12 @@ async fn look(service: &Service) -> Result<DescribeHealthResponse, Status> {
 struct Seen<'a> {
     image: &'a ClusterImage,
     controller: Option<BrokerId>,
+    /// Empty if no controller responded.
+    voters: BTreeSet<BrokerId>,
+    /// How many voters this broker's `controller.quorum.voters` lists.
+    configured_voters: usize,
     disks: Disks,
     traffic: TopicFigures,
-}
-
-/// What is wrong with a partition; the worse, the earlier.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Trouble {
-    Offline,
-    UnderMinIsr,
-    UnderReplicated,
-}
-
-impl Trouble {
-    fn of(image: &ClusterImage, topic: &Topic, partition: &PartitionRegistration) -> Option<Self> {
-        let missing = partition.original().iter().any(|id| !partition.isr.contains(id));
-        if partition.leader.is_none() {
-            Some(Self::Offline)
-        } else if partition.isr.len() < min_insync_replicas(image, &topic.name, partition) {
-            Some(Self::UnderMinIsr)
-        } else {
-            missing.then_some(Self::UnderReplicated)
-        }
-    }
-
-    fn problem(self, topic: &Topic, partitions: Vec<i32>, missing: &BTreeSet<BrokerId>) -> HealthProblem {
-        let (which, them) = (list(&partitions), list(missing));
-        let one = partitions.len() == 1;
-        let partition = if one { "partition" } else { "partitions" };
-        let back = if missing.is_empty() {
-            "It is being mended; look again in a moment.".to_owned()
-        } else {
-            format!("Bring back {}.", brokers(missing, &them))
-        };
-        let (level, kind, sentence, advice) = match self {
-            Self::Offline => (
-                HealthLevel::Critical,
-                "offline-partitions",
-                format!(
-                    "Nobody leads {partition} {which} of {}: clients can neither write nor read.",
-                    topic.name
-                ),
-                format!(
-                    "{back} If their disks are lost for good, `ottla partitions recover {}` goes on with what is left.",
-                    topic.name
-                ),
-            ),
-            Self::UnderMinIsr => (
-                HealthLevel::Critical,
-                "under-min-isr",
-                format!(
-                    "{} refuses records with acks=all in {partition} {which}: too few replicas are in sync.",
-                    topic.name
-                ),
-                back,
-            ),
-            Self::UnderReplicated => (
-                HealthLevel::Warning,
-                "under-replicated",
-                format!(
-                    "Not all replicas of {partition} {which} of {} are in sync.",
-                    topic.name
-                ),
-                back,
-            ),
-        };
-        HealthProblem {
-            topic: topic.name.to_string(),
-            partitions,
-            ..problem(level, kind, sentence, advice)
-        }
-    }
 }
 
 fn problem(
@@ -171,9 +119,17 @@ fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
     text
 }
 
-fn brokers(ids: &BTreeSet<BrokerId>, named: &str) -> String {
-    let noun = if ids.len() == 1 { "broker" } else { "brokers" };
-    format!("{noun} {named}")
+/// `broker 1`, `brokers 1, 2`.
+fn named(noun: &str, items: impl IntoIterator<Item = impl ToString, IntoIter: ExactSizeIterator>) -> String {
+    let items = items.into_iter();
+    let plural = if items.len() == 1 { "" } else { "s" };
+    format!("{noun}{plural} {}", list(items))
+}
+
+/// A topic as a positional argument. A name may begin with a hyphen.
+fn argument(topic: &str) -> String {
+    let separator = if topic.starts_with('-') { "-- " } else { "" };
+    format!("{separator}{topic}")
 }
 
 impl Seen<'_> {
@@ -188,10 +144,9 @@ impl Seen<'_> {
                 "Start controllers until most of them run; `controller.quorum.voters` names them.",
             ));
         }
-        let mut counts: BTreeMap<Trouble, u32> = BTreeMap::new();
-        for topic in image.topics.values() {
-            problems.extend(self.of_topic(topic, &mut counts));
-        }
+        let causes = Causes::new(image, &self.disks);
+        let mut found = PartitionProblems::find(image, &causes);
+        problems.append(&mut found.problems);
         let fenced: Vec<i32> = image
             .brokers
             .values()
@@ -203,8 +158,11 @@ impl Seen<'_> {
             ..problem(
                 HealthLevel::Warning,
                 "fenced-broker",
-                format!("Broker {id} is away."),
-                format!("Start it. If it is gone for good, `ottla brokers unregister {id}` forgets it."),
+                format!("Broker {id} is down."),
+                format!(
+                    "Start it, or restore its connection to the controllers. If it is gone for good, run \
+                     `ottla brokers unregister {id}`."
+                ),
             )
         }));
         let mut unavailable = Vec::new();
@@ -227,9 +185,29 @@ impl Seen<'_> {
                 }
             }
         }
+        let placement = placement::voters(image, &self.voters, self.configured_voters).into_iter();
+        let placement = placement.chain(placement::shared_racks(image));
+        let (mut notes, warnings): (Vec<_>, Vec<_>) = placement
+            .chain(partitions::throttled_moves(image, &causes))
+            .partition(|found| found.level() == HealthLevel::Ok);
+        problems.extend(warnings);
+        notes.truncate(MOST_PROBLEMS);
+        if self.controller.is_none() {
+            for found in problems
+                .iter_mut()
+                .chain(&mut notes)
+                .filter(|found| found.advice.contains('`'))
+            {
+                if found.kind != "no-controller" {
+                    found
+                        .advice
+                        .push_str(" Changes need an active controller, so restore the quorum first.");
+                }
+            }
+        }
         // Stable: what is of the same level stays in the order above.
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.level));
-        let count = |trouble| counts.get(&trouble).copied().unwrap_or_default();
+        let count = |trouble| found.counts.get(&trouble).copied().unwrap_or_default();
         let directories = self
             .disks
             .iter()
@@ -247,7 +225,7 @@ impl Seen<'_> {
             summary: String::new(),
             offline_partitions: count(Trouble::Offline),
             under_min_isr_partitions: count(Trouble::UnderMinIsr),
-            under_replicated_partitions: counts.values().sum(),
+            under_replicated_partitions: found.counts.values().sum(),
             fenced_brokers: fenced,
             active_controller: self.controller.map_or(-1, BrokerId::get),
             fullest_disk: self.fullest_disk(),
@@ -259,48 +237,12 @@ impl Seen<'_> {
             bytes_out_per_second: self.traffic.bytes_out_per_second,
             unavailable,
             problems,
-            ..DescribeHealthResponse::default()
+            notes,
+            blamed_brokers: found.blamed.iter().map(|id| id.get()).collect(),
         };
         health.summary = summary(&health);
         health.problems.truncate(MOST_PROBLEMS);
         health
-    }
-
-    /// One problem for each trouble that a topic's partitions have.
-    fn of_topic(&self, topic: &Topic, counts: &mut BTreeMap<Trouble, u32>) -> Vec<HealthProblem> {
-        let mut found: BTreeMap<Trouble, (Vec<i32>, BTreeSet<BrokerId>)> = BTreeMap::new();
-        for (index, partition) in &topic.partitions {
-            if let Some(trouble) = Trouble::of(self.image, topic, partition) {
-                let (partitions, missing) = found.entry(trouble).or_default();
-                partitions.push(index.get());
-                let away = |id: &&BrokerId| self.image.brokers.get(*id).is_none_or(|broker| broker.fenced);
-                missing.extend(partition.replicas.iter().filter(away));
-                *counts.entry(trouble).or_default() += 1;
-            }
-        }
-        let problems = found.into_iter();
-        problems
-            .map(|(trouble, (partitions, missing))| HealthProblem {
-                shortfall: match trouble {
-                    Trouble::UnderMinIsr => self.first_shortfall(topic),
-                    Trouble::Offline | Trouble::UnderReplicated => None,
-                },
-                ..trouble.problem(topic, partitions, &missing)
-            })
-            .collect()
-    }
-
-    /// The state of a topic's first partition that has too few replicas in sync.
-    fn first_shortfall(&self, topic: &Topic) -> Option<IsrShortfall> {
-        let mut partitions = topic.partitions.values();
-        let partition = partitions
-            .find(|partition| Trouble::of(self.image, topic, partition) == Some(Trouble::UnderMinIsr))?;
-        let missing = partition.replicas.iter().filter(|id| !partition.isr.contains(id));
-        Some(IsrShortfall {
-            in_sync: partition.isr.len() as u32,
-            needed: min_insync_replicas(self.image, &topic.name, partition) as u32,
-            missing: missing.map(|id| id.get()).collect(),
-        })
     }
 
     fn fullest_disk(&self) -> Option<DiskUse> {
@@ -336,7 +278,8 @@ fn of_disk(id: BrokerId, directory: &BrokerLogDirectory) -> Option<HealthProblem
                 "Log directory {path} of broker {id} is offline: {}.",
                 directory.offline
             ),
-            "Mend or replace the disk and start the broker again; its replicas are built anew from the others.",
+            "Repair or replace the disk, then restart the broker. Only replicas whose partitions have a leader on another \
+             broker can be rebuilt.",
         )
     } else if !directory.full.is_empty() {
         problem(
@@ -405,122 +348,5 @@ fn summary(health: &DescribeHealthResponse) -> String {
             let others = count(others.len() as u32, "other problem", "other problems");
             format!("{} And {others}.", worst.sentence)
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use metadata::records;
-    use protocol::{
-        DirectoryId, LeaderEpoch, Offset, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
-    };
-
-    use super::*;
-
-    /// A topic with one partition for each list of in-sync replicas, of three; the first of each leads.
-    fn image(partitions: &[&[i32]]) -> ClusterImage {
-        let topic = TopicId::random();
-        let name = "orders".parse().expect("a topic's name");
-        let mut made = vec![records::topic_record(topic, &name)];
-        for (index, isr) in (0..).zip(partitions) {
-            let isr: Vec<BrokerId> = isr.iter().copied().map(BrokerId).collect();
-            let partition = PartitionRegistration {
-                replicas: vec![BrokerId(1), BrokerId(2), BrokerId(3)],
-                directories: vec![DirectoryId::ZERO; 3],
-                leader: isr.first().copied(),
-                isr,
-                elr: Vec::new(),
-                leader_epoch: LeaderEpoch(1),
-                partition_epoch: PartitionEpoch(1),
-                adding: Vec::new(),
-                removing: Vec::new(),
-            };
-            let tp = TopicPartition::new(topic, PartitionIndex(index));
-            made.push(records::partition_record(tp, &partition));
-        }
-        let mut image = ClusterImage::default().speculate(&made).expect("fits");
-        image.offset = Some(Offset(1));
-        image
-    }
-
-    fn disk(usable_bytes: u64, offline: &str) -> BrokerLogDirectory {
-        BrokerLogDirectory {
-            path: "/data".to_owned(),
-            offline: offline.to_owned(),
-            total_bytes: 100,
-            usable_bytes,
-            replica_bytes: 7,
-            ..BrokerLogDirectory::default()
-        }
-    }
-
-    fn judge(image: &ClusterImage, disks: Disks) -> DescribeHealthResponse {
-        let seen = Seen {
-            image,
-            controller: Some(BrokerId(1)),
-            disks,
-            traffic: TopicFigures::default(),
-        };
-        seen.judge()
-    }
-
-    fn kinds(health: &DescribeHealthResponse) -> Vec<&str> {
-        health
-            .problems
-            .iter()
-            .map(|problem| problem.kind.as_str())
-            .collect()
-    }
-
-    #[test]
-    fn a_healthy_cluster_has_no_problems() {
-        let health = judge(
-            &image(&[&[1, 2, 3], &[2, 1, 3]]),
-            vec![(BrokerId(1), Ok(vec![disk(60, "")]))],
-        );
-        assert_eq!((health.level(), kinds(&health).len()), (HealthLevel::Ok, 0));
-        assert!(health.summary.starts_with("All is well"), "{}", health.summary);
-        assert_eq!((health.partitions, health.size_bytes), (2, 7));
-    }
-
-    #[test]
-    fn partitions_are_counted_by_what_is_wrong_and_the_worst_comes_first() {
-        let health = judge(&image(&[&[1, 2], &[1], &[], &[3, 2, 1]]), Vec::new());
-        assert_eq!(
-            kinds(&health),
-            ["offline-partitions", "under-min-isr", "under-replicated"]
-        );
-        assert_eq!(health.level(), HealthLevel::Critical);
-        let counts = (
-            health.offline_partitions,
-            health.under_min_isr_partitions,
-            health.under_replicated_partitions,
-        );
-        assert_eq!(counts, (1, 1, 3));
-        assert_eq!(health.summary, "1 partition has no leader.");
-        let offline = &health.problems[0];
-        assert_eq!(
-            (offline.topic.as_str(), offline.partitions.as_slice()),
-            ("orders", &[2][..])
-        );
-        assert!(offline.advice.contains("brokers 1, 2, 3"), "{}", offline.advice);
-    }
-
-    #[test]
-    fn disks_are_told_before_they_are_full() {
-        let disks = vec![
-            (BrokerId(1), Ok(vec![disk(9, "")])),
-            (BrokerId(2), Ok(vec![disk(4, ""), disk(50, "I/O error")])),
-            (BrokerId(3), Err("it does not answer".to_owned())),
-        ];
-        let health = judge(&image(&[&[1, 2, 3]]), disks);
-        assert_eq!(
-            kinds(&health),
-            ["full-disk", "offline-disk", "full-disk", "silent-broker"]
-        );
-        let fullest = health.fullest_disk.as_ref().expect("one");
-        assert_eq!((fullest.broker_id, fullest.usable_bytes), (2, 4));
-        assert_eq!(health.unavailable.len(), 1);
-        assert!(health.summary.contains("4 % free"), "{}", health.summary);
     }
 }

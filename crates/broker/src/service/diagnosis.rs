@@ -39,6 +39,16 @@ impl Service {
         })
     }
 
+    /// How many voters this broker's `controller.quorum.voters` lists.
+    pub(crate) fn configured_voters(&self) -> usize {
+        let listed = self
+            .broker(Grant::FREE)
+            .config
+            .node_defaults
+            .value("controller.quorum.voters");
+        listed.map_or(0, |listed| metadata::configs::list_items(listed).len())
+    }
+
     /// This broker's diagnosis; the same for all who may see the whole cluster.
     pub(crate) async fn diagnose(&self, grant: Grant) -> Result<DiagnoseBrokerResponse, Status> {
         diagnosis::diagnose(self.broker(grant)).await

@@ -63,16 +63,27 @@ impl Cluster {
     }
 
     /// The same, by a command that ends in `ottla server`.
-    pub(crate) fn broker_by(&self, mut server: Command, id: i32, port: u16, settings: &[&str]) -> ServerNode {
+    pub(crate) fn broker_by(&self, server: Command, id: i32, port: u16, settings: &[&str]) -> ServerNode {
+        let mut node = self.spawn_broker(server, id, port, settings);
+        node.expect_ready(loopback(port), A_WHILE);
+        node
+    }
+
+    /// Starts a broker without waiting for it.
+    pub(crate) fn spawn_broker(
+        &self,
+        mut server: Command,
+        id: i32,
+        port: u16,
+        settings: &[&str],
+    ) -> ServerNode {
         let mut entries = broker_properties(id, port, &self.voters, &self.dir().join(id.to_string()));
         entries.push(long_session());
         server
             .arg("--config")
             .arg(self.write(&format!("{id}.properties"), &properties(&entries)));
         server.args(settings.iter().flat_map(|setting| ["--set", setting]));
-        let mut node = ServerNode::spawn(server, self.dir().join(format!("{id}.log")));
-        node.expect_ready(loopback(port), A_WHILE);
-        node
+        ServerNode::spawn(server, self.dir().join(format!("{id}.log")))
     }
 }
 

@@ -1,12 +1,12 @@
 //! Nodes that are gone, or whose machines have a problem.
 
-use std::{fs, net::TcpStream, path::PathBuf, process::Command, thread};
+use std::{fs, net::TcpStream, path::PathBuf, process::Command, thread, time::Instant};
 
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
 use crate::cluster::{Cluster, create_topic};
-use crate::run::{doctor, expect};
+use crate::run::{A_WHILE, doctor, expect};
 use crate::support::server_node::{Descriptors, client, loopback, ottla};
 use crate::support::{batch, free_port, topic_name};
 
@@ -22,10 +22,98 @@ fn a_healthy_cluster_and_then_too_few_replicas() {
         &mut doctor(loopback(port)),
         &[
             "min-isr: orders-0 refuses acks=all: 1 in sync, 2 needed; broker 2 is missing.",
-            "broker: Broker 2 is away.",
+            "broker: Broker 2 is down.",
             "unchecked: broker 2: it is fenced and does not answer",
         ],
     );
+}
+
+/// Runs the first command that `advice` recommends.
+fn follow(advice: &str, port: u16, more: &[&str]) {
+    let command = advice
+        .split('`')
+        .find_map(|part| part.strip_prefix("ottla "))
+        .unwrap();
+    run_until_it_succeeds(port, &[command.split(' ').collect(), more.to_vec()].concat());
+}
+
+fn run_until_it_succeeds(port: u16, arguments: &[&str]) {
+    let deadline = Instant::now() + A_WHILE;
+    loop {
+        let mut command = ottla(arguments);
+        let output = command
+            .env("OTTLA_BOOTSTRAP_SERVER", loopback(port).to_string())
+            .output()
+            .unwrap();
+        if output.status.success() {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{arguments:?}: {output:?}");
+    }
+}
+
+#[test]
+fn the_recommended_command_recovers_a_partition_whose_only_broker_is_gone() {
+    let (cluster, first, port) = (Cluster::with_controllers(1), free_port(), free_port());
+    let mut gone = cluster.broker(1, first, &[]);
+    create_topic(first, "orders", 1);
+    let _other = cluster.broker(2, port, &[]);
+    gone.kill();
+    let down = ["broker: Broker 1 is down.", "unchecked: broker 1: …"];
+    let offline = "partition: Topic orders has no leader for partition 0: …";
+    let advice = expect(&mut doctor(loopback(port)), &[offline, down[0], down[1]]);
+    assert!(advice.starts_with("Start broker 1, which is down."), "{advice}");
+    follow(&advice, port, &["--yes"]);
+    run_until_it_succeeds(port, &["brokers", "unregister", "1"]);
+    expect(&mut doctor(loopback(port)), &[]);
+}
+
+#[test]
+fn the_recommended_command_removes_a_throttle_that_holds_a_replica_back() {
+    let (cluster, port) = (Cluster::with_controllers(1), free_port());
+    let _leader = cluster.broker(1, port, &[]);
+    let mut follower = cluster.broker(2, free_port(), &[]);
+    create_topic(port, "orders", 2);
+    for change in [
+        "--topic orders --set min.insync.replicas=1 --set follower.replication.throttled.replicas=*",
+        "--broker 2 --set follower.replication.throttled.rate=0",
+    ] {
+        run_until_it_succeeds(
+            port,
+            &format!("configs alter {change}").split(' ').collect::<Vec<_>>(),
+        );
+    }
+    follower.kill();
+    let behind = "partition: Not all replicas of partition 0 of orders are in sync.";
+    expect(
+        &mut doctor(loopback(port)),
+        &["broker: Broker 2 is down.", behind, "unchecked: broker 2: …"],
+    );
+    // More than the follower fetches before the throttle applies.
+    let (mut producer, request) = (client(port), produce_request("orders", &vec![0; 900_000]));
+    let (mut appended, deadline) = (0, Instant::now() + A_WHILE);
+    while appended < 40 {
+        let response = producer.call(12, &request);
+        appended += i32::from(response.responses[0].partition_responses[0].error_code == 0);
+        assert!(Instant::now() < deadline, "{response:?}");
+    }
+    let _follower = cluster.spawn_broker(ottla(&["server"]), 2, free_port(), &[]);
+    let advice = expect(&mut doctor(loopback(port)), &[behind]);
+    assert!(
+        advice.contains("follower.replication.throttled.rate=0"),
+        "{advice}"
+    );
+    follow(&advice, port, &[]);
+    expect(&mut doctor(loopback(port)), &[]);
+}
+
+#[test]
+fn two_voters_are_reported() {
+    let (cluster, port) = (Cluster::with_controllers(2), free_port());
+    let _broker = cluster.broker(1, port, &[]);
+    let even =
+        "quorum: The controller quorum has an even number of voters (101, 102) and tolerates no failure.";
+    expect(&mut doctor(loopback(port)), &[even]);
 }
 
 #[test]
@@ -109,17 +197,21 @@ fn a_disk_that_fills_up() {
 
     let expected = "disk: The disk under … of broker 1 is full in …; largest topic: logs.";
     let found = thread::spawn(move || expect(&mut doctor(loopback(port)), &[expected]));
-    let partition = PartitionProduceData::default().with_records(Some(batch(&[&[0; 512]])));
-    let topic = TopicProduceData::default()
-        .with_name(topic_name("logs"))
-        .with_partition_data(vec![partition]);
-    let request = ProduceRequest::default()
-        .with_acks(1)
-        .with_timeout_ms(30_000)
-        .with_topic_data(vec![topic]);
+    let request = produce_request("logs", &[0; 512]);
     let mut producer = client(port);
     while !found.is_finished() {
         producer.call(12, &request);
     }
     assert!(found.join().unwrap().contains("retention.bytes of logs"));
+}
+
+fn produce_request(topic: &str, value: &[u8]) -> ProduceRequest {
+    let partition = PartitionProduceData::default().with_records(Some(batch(&[value])));
+    let topic = TopicProduceData::default()
+        .with_name(topic_name(topic))
+        .with_partition_data(vec![partition]);
+    ProduceRequest::default()
+        .with_acks(1)
+        .with_timeout_ms(30_000)
+        .with_topic_data(vec![topic])
 }

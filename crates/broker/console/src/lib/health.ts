@@ -4,19 +4,17 @@ import { counted, list } from "./format.ts";
 /** What is wrong with partitions, the worst alone. */
 function harm(health: DescribeHealthResponse): string {
   const { offlinePartitions, underMinIsrPartitions, underReplicatedPartitions } = health;
-  if (offlinePartitions > 0) return `: nobody leads ${counted(offlinePartitions, "partition")}`;
-  if (underMinIsrPartitions > 0) return `: acks=all is refused in ${counted(underMinIsrPartitions, "partition")}`;
-  if (underReplicatedPartitions > 0)
-    return `: replicas are missing in ${counted(underReplicatedPartitions, "partition")}`;
-  return "";
+  if (offlinePartitions > 0) return `no leader for ${counted(offlinePartitions, "partition")}`;
+  if (underMinIsrPartitions > 0) return `acks=all is rejected in ${counted(underMinIsrPartitions, "partition")}`;
+  return `replicas are missing in ${counted(underReplicatedPartitions, "partition")}`;
 }
 
-/** The broker's own sentence, but where brokers are away: they are why, so they are named first. */
+/** The broker's summary. Brokers that are down are named first only if they cause the worst partition problem. */
 export function headline(health: DescribeHealthResponse): string {
-  const away = health.fencedBrokers;
-  if (away.length === 0 || health.activeController < 0) return health.summary;
-  const who = away.length === 1 ? `Broker ${away[0]} is` : `Brokers ${list(away)} are`;
-  return `${who} away${harm(health)}.`;
+  const down = health.blamedBrokers;
+  if (down.length === 0 || health.activeController < 0) return health.summary;
+  const who = down.length === 1 ? `Broker ${down[0]} is` : `Brokers ${list(down)} are`;
+  return `${who} down: ${harm(health)}.`;
 }
 
 const CAUSES = ["no-controller", "fenced-broker", "silent-broker", "offline-disk", "full-disk"];

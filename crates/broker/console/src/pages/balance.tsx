@@ -6,7 +6,7 @@ import { counted, duration, list } from "../lib/format.ts";
 import { to } from "../lib/route.ts";
 import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
-import { Text } from "../parts/text.tsx";
+import { Prose, Text } from "../parts/text.tsx";
 
 interface Place {
   topic: string;
@@ -30,7 +30,13 @@ const STUCK: Column<StuckReplica>[] = [
   { name: "partition", title: "Partition", cell: where },
   { name: "broker", title: "Broker", cell: (replica) => replica.brokerId },
   { name: "why", title: "Why it cannot leave", kind: "wide", cell: (replica) => <Text of={replica.why} /> },
+  { name: "next", title: "Next step", kind: "wide", cell: (replica) => <Prose of={replica.nextStep} /> },
 ];
+
+const rebuilding = (inMs: number): string =>
+  inMs > 0
+    ? `in ${duration(inMs / 1_000)}, replicas that have a leader and a free broker start moving.`
+    : "its replicas are due to move; the tables show which can.";
 
 function Absent({ of }: { of: Balance["absent"] }) {
   return (
@@ -38,10 +44,8 @@ function Absent({ of }: { of: Balance["absent"] }) {
       {of.map(({ brokerId, forMs, recoveryInMs }) => (
         <p key={brokerId}>
           <State tone="warn">
-            Broker {brokerId} has been gone for {duration(Number(forMs) / 1_000)};{" "}
-            {recoveryInMs === undefined
-              ? "its replicas stay where they are."
-              : `its replicas are built elsewhere in ${duration(Number(recoveryInMs) / 1_000)}.`}
+            Broker {brokerId} has been down for {duration(Number(forMs) / 1_000)};{" "}
+            {recoveryInMs === undefined ? "its replicas stay where they are." : rebuilding(Number(recoveryInMs))}
           </State>
         </p>
       ))}

@@ -176,7 +176,7 @@ function Lag({ group, query }: { group: DescribeGroupResponse; query: Query }) {
 function Hour({ of }: { of: DescribeGroupLagResponse }) {
   const now = of.samples.at(-1);
   if (!now) return <p class="soft">Its coordinator has not measured it yet. It does so every few seconds.</p>;
-  const isUpToDate = now.records === "0";
+  const isUpToDate = now.caughtUp || now.records === "0";
   return (
     <section class="hour">
       <p class="sentence">

@@ -29,7 +29,8 @@ function Lag({ group }: { group: string }) {
   if (!now) return <span class="soft">not measured</span>;
   return (
     <span class="lag">
-      {now.records === "0" ? "none" : `${duration(now.seconds)}, ${count(now.records)}`} <Trend of={data.trend} />
+      {now.caughtUp || now.records === "0" ? "none" : `${duration(now.seconds)}, ${count(now.records)}`}{" "}
+      <Trend of={data.trend} />
     </span>
   );
 }

@@ -48,7 +48,7 @@ function Directories({ id }: { id: number }) {
           />
           {data.aside.length > 0 && (
             <Table
-              caption="Replicas that are no longer used and can be removed with ottla brokers"
+              caption="Unused replicas. To delete one, run: ottla brokers remove-aside BROKER NAME"
               columns={ASIDE}
               rows={data.aside}
               id={(replica) => replica.name}

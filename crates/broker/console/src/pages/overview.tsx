@@ -22,7 +22,7 @@ export function Overview() {
       <Shown of={health} what="The cluster's health">
         {(data) => (
           <>
-            <Problems of={data.problems} />
+            <Problems of={[...data.problems, ...data.notes]} />
             <Figures of={data} />
             <Missing of={data.unavailable} what="Figures" />
           </>
@@ -142,7 +142,7 @@ function ProblemList({ of }: { of: HealthProblem[] }) {
         const subject = about(problem);
         return (
           <li key={problem.sentence}>
-            <Icon tone={toneOf(problem.level)} />
+            <Icon tone={problem.level === "OK" ? "none" : toneOf(problem.level)} />
             <p>
               <b>
                 <Prose of={problem.sentence} />

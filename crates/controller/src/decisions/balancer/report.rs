@@ -157,14 +157,22 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
-    /// What an operator can do about it.
-    pub fn next_step(self) -> String {
+    /// What an operator can do about it. The commands name the given partition.
+    pub fn next_step(self, topic: &str, partition: i32) -> String {
+        let reassign =
+            format!("`ottla partitions reassign --topic={topic} --partition {partition} --to BROKERS`");
+        // A topic's name may begin with a hyphen.
+        let topic = if topic.starts_with('-') {
+            format!("-- {topic}")
+        } else {
+            topic.to_owned()
+        };
         match self {
             Self::NoLeader => {
-                "Start a broker that has its data, or accept the loss with `ottla partitions recover`.".to_owned()
+                format!("Start a broker that has its data, or accept the loss with `ottla partitions recover {topic}`.")
             }
             Self::NoBroker => {
-                "Add a broker, or lower the replication factor with `ottla topics set-replication-factor`.".to_owned()
+                format!("Add a broker, or lower the replication factor with `ottla topics set-replication-factor {topic} FACTOR`.")
             }
             Self::NoSpace | Self::SharedRackNoSpace => {
                 "Add a broker or a disk, or free space by lowering retention; `ottla brokers describe` shows free space."
@@ -175,29 +183,29 @@ impl Obstacle {
                 format!("Start broker {id}. If it is gone for good, run `ottla brokers unregister {id}`.")
             }
             Self::DestinationFull(id) => {
-                format!("Free space on broker {id}, or choose another broker with `ottla partitions reassign`.")
+                format!("Free space on broker {id}, or choose another broker with {reassign}.")
             }
             Self::DestinationGone(id) => format!(
-                "Bring broker {id} back, choose another with `ottla partitions reassign`, or run `ottla partitions cancel`."
+                "Bring broker {id} back, choose another with {reassign}, or run `ottla partitions cancel --partition {partition} {topic}`."
             ),
             Self::DirectoryOffline(id) => {
-                format!("Replace the disk of broker {id}, or choose another broker with `ottla partitions reassign`.")
+                format!("Replace the disk of broker {id}, or choose another broker with {reassign}.")
             }
             Self::Outage => {
                 "Start the brokers. Run `ottla brokers unregister ID` for each one that is gone for good.".to_owned()
             }
             Self::RecoveryOff => {
-                "Set a delay of 0 or more, or move the replica with `ottla partitions reassign`.".to_owned()
+                format!("Set ottla.replica.recovery.delay.ms to 0 or more, or move the replica with {reassign}.")
             }
             Self::FeatureLevel => "Run `ottla features upgrade` once every node runs this version.".to_owned(),
             Self::SharedRackUnknownOrigin => {
-                "Run `ottla partitions unpin` to let them move, or keep them with `ottla partitions reassign`.".to_owned()
+                format!("Run `ottla partitions unpin --partition {partition} {topic}` to let them move, or keep them with {reassign}.")
             }
             Self::PinnedToDrained(id) => format!(
-                "Run `ottla partitions unpin` to let the drain move it, or end the drain with `ottla brokers resume {id}`."
+                "Run `ottla partitions unpin --partition {partition} {topic}` to let the drain move it, or end the drain with `ottla brokers resume {id}`."
             ),
             Self::SharedRackBalancingOff => {
-                "Set ottla.balance.enable=true, or choose the replicas with `ottla partitions reassign`.".to_owned()
+                format!("Set ottla.balance.enable=true, or choose the replicas with {reassign}.")
             }
         }
     }

@@ -2,6 +2,8 @@
 //!
 //! `gather` does all I/O and yields an `Observation`; `judge` is a pure function from that to a `Report`.
 
+#[cfg(test)]
+mod advice_tests;
 mod gather;
 mod judge;
 mod observation;

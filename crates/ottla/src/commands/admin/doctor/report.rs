@@ -25,6 +25,7 @@ pub(super) enum Check {
     Version,
     MinIsr,
     Partition,
+    Rack,
     Balance,
 }
 
@@ -46,6 +47,7 @@ impl Check {
             Self::Version => "version",
             Self::MinIsr => "min-isr",
             Self::Partition => "partition",
+            Self::Rack => "rack",
             Self::Balance => "balance",
         }
     }
@@ -64,6 +66,8 @@ pub(super) enum Level {
     Critical,
     /// They are not yet.
     Warning,
+    /// A risk that an operator may have chosen. It does not affect the verdict.
+    Note,
 }
 
 /// One problem.
@@ -102,6 +106,7 @@ impl From<Verdict> for ExitCode {
 pub(super) struct Report {
     pub(super) findings: Vec<Finding>,
     pub(super) unchecked: Vec<Unchecked>,
+    pub(super) notes: Vec<Finding>,
 }
 
 impl Report {
@@ -144,16 +149,17 @@ impl Report {
     }
 
     pub(super) fn json(&self) -> Value {
-        json!({ "status": self.verdict(), "findings": self.findings, "unchecked": self.unchecked })
+        json!({ "status": self.verdict(), "findings": self.findings, "unchecked": self.unchecked, "notes": self.notes })
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for finding in &self.findings {
+        for finding in self.findings.iter().chain(&self.notes) {
             let level = match finding.level {
                 Level::Critical => "critical",
                 Level::Warning => "warning",
+                Level::Note => "note",
             };
             writeln!(
                 f,

@@ -145,13 +145,12 @@ fn footer(view: &View) -> Line<'static> {
     }
 }
 
-/// The problems, if there are any, and the top of each table.
+/// The problems and notes, if there are any, and the top of each table.
 fn overview(frame: &mut Frame<'_>, area: Rect, known: &Snapshot, view: &mut View) {
-    let problems = known
-        .health
-        .last
-        .as_ref()
-        .map_or(&[][..], |health| &health.problems);
+    let health = known.health.last.iter();
+    let problems: Vec<_> = health
+        .flat_map(|health| health.problems.iter().chain(&health.notes))
+        .collect();
     let tables = [pages::nodes, pages::topics, pages::groups].map(|table| table(known).arranged(view));
     let for_problems = (problems.len() * 2).min(usize::from(area.height / 4)) as u16;
     let for_nodes = (tables[0].rows.len() + 2).min(usize::from((area.height - for_problems) / 2)) as u16;
@@ -167,7 +166,10 @@ fn overview(frame: &mut Frame<'_>, area: Rect, known: &Snapshot, view: &mut View
             problem.sentence,
             problem.advice
         );
-        line(&text).fg(color(problem.level()))
+        match problem.level() {
+            HealthLevel::Ok => line(&text),
+            level => line(&text).fg(color(level)),
+        }
     });
     frame.render_widget(
         Paragraph::new(lines.collect::<Vec<_>>()).wrap(Wrap { trim: true }),

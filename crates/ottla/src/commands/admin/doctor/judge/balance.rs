@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::peers::QUORUM;
 use crate::commands::admin::balance::by_reason;
 use crate::commands::admin::doctor::observation::Cluster;
 use crate::commands::admin::doctor::report::{Check, Finding, Level, Report};
@@ -11,7 +12,7 @@ pub(super) fn check(cluster: &Cluster, report: &mut Report) {
         Ok(stuck) => stuck,
         Err(error) => {
             // Missing rights, an older release or a missing controller are reported once, by the other checks.
-            let lacks_controller = report.findings.iter().any(|found| found.check == Check::Quorum);
+            let lacks_controller = report.findings.iter().any(|found| found.subject == QUORUM);
             if cluster.health.is_ok() && !lacks_controller {
                 report.skip("replica moves", error);
             }

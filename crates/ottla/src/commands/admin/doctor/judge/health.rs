@@ -1,4 +1,4 @@
-//! Takes over the problems that the console shows (`DescribeHealth`): partitions, fenced brokers, full disks.
+//! Takes over the problems that the console shows (`DescribeHealth`): partitions, fenced brokers, full disks, voters, racks.
 
 use protocol::BrokerId;
 use protocol::grpc::v1::{HealthLevel, HealthProblem, IsrShortfall};
@@ -28,10 +28,30 @@ pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
             "full-disk" => report.add(full_disk(cluster, problem)),
             "offline-disk" => report.add(finding(Check::Disk, problem)),
             "fenced-broker" => report.add(fenced(cluster, problem)),
+            "shared-rack" if is_reported_as_stuck(cluster, problem) => {}
+            "shared-rack" => report.add(finding(Check::Rack, problem)),
+            "voters" => report.add(finding(Check::Quorum, problem)),
             _ if problem.topic.is_empty() => report.add(finding(Check::Broker, problem)),
             _ => report.add(finding(Check::Partition, problem)),
         }
     }
+    report.notes.extend(health.notes.iter().map(|note| {
+        let check = match note.kind.as_str() {
+            "voters" => Check::Quorum,
+            "shared-rack" => Check::Rack,
+            _ => Check::Balance,
+        };
+        Finding {
+            level: Level::Note,
+            ..finding(check, note)
+        }
+    }));
+}
+
+/// Whether the balancer says why these replicas stay in one rack, which is the more useful finding.
+fn is_reported_as_stuck(cluster: &Cluster, problem: &HealthProblem) -> bool {
+    let mut stuck = cluster.stuck.iter().flatten();
+    stuck.any(|replica| replica.topic == problem.topic && replica.why.contains("share a rack"))
 }
 
 fn subject(problem: &HealthProblem) -> String {
@@ -76,7 +96,6 @@ fn min_isr(problem: &HealthProblem) -> Finding {
         problem: format!(
             "{topic}-{first} refuses acks=all: {in_sync} in sync, {needed} needed; {missing} {verb} missing.{more}"
         ),
-        next_step: format!("Bring back {missing}; `ottla topics describe {topic}` shows who is in sync."),
         ..general
     }
 }

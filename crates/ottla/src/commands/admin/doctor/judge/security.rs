@@ -22,8 +22,8 @@ pub(super) fn check(cluster: &Cluster, report: &mut Report) {
             "The internal listener of {} requires no certificate. Whoever reaches it can bypass the ACLs.",
             listed(&open)
         ),
-        next_step: "Give brokers and controllers certificates with `ottla certificates`, and set their internal listeners to SSL \
-                    (docs/security.md, \"Between nodes\")."
+        next_step: "Give brokers and controllers certificates (`ottla certificates --help`), and set their internal listeners \
+                    to SSL (docs/security.md, \"Between nodes\")."
             .to_owned(),
     });
 }

@@ -369,3 +369,37 @@ fn replicas_that_cannot_move_are_reported_with_the_reason() {
     );
     assert!(finding.next_step.starts_with("Add a disk."));
 }
+
+#[test]
+fn a_note_is_shown_and_leaves_the_cluster_healthy() {
+    let report = report(|cluster| {
+        health_problem(cluster, "voters");
+        let health = cluster.health.as_mut().unwrap();
+        health.notes = std::mem::take(&mut health.problems);
+    });
+    assert_eq!(report.verdict(), Verdict::Healthy);
+    assert!(report.to_string().starts_with("note [quorum] voters"), "{report}");
+    assert_eq!(report.json()["notes"][0]["level"], "note");
+}
+
+#[test]
+fn a_shared_rack_is_reported_once() {
+    let checks = |stuck: Vec<StuckReplica>| {
+        let report = report(|cluster| {
+            health_problem(cluster, "shared-rack").topic.push_str("orders");
+            cluster.stuck = Ok(stuck);
+        });
+        report
+            .findings
+            .iter()
+            .map(|found| found.check)
+            .collect::<Vec<_>>()
+    };
+    let stuck = StuckReplica {
+        topic: "orders".to_owned(),
+        why: controller::decisions::Obstacle::SharedRackBalancingOff.to_string(),
+        ..Default::default()
+    };
+    assert_eq!(checks(Vec::new()), [Check::Rack]);
+    assert_eq!(checks(vec![stuck]), [Check::Balance]);
+}

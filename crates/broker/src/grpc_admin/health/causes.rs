@@ -1,0 +1,224 @@
+//! Why a replica is not in sync, and what an operator can do about it.
+
+use std::collections::BTreeSet;
+
+use metadata::configs::{CopyEnd, is_throttled, node_default};
+use metadata::{ClusterImage, ConfigResource, PartitionRegistration, Topic};
+use protocol::{BrokerId, PartitionIndex};
+
+use super::{Disks, argument};
+
+const RECOVERY_RATE: &str = "ottla.replica.recovery.max.bytes.per.second";
+
+/// Why one replica is not in sync, ordered from certain to vague.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    Down(BrokerId),
+    Unregistered(BrokerId),
+    ShuttingDown(BrokerId),
+    DirectoryLost(BrokerId),
+    /// The broker runs and its partition has no leader, so it has no usable copy.
+    NotElected(BrokerId),
+    DiskFull(BrokerId),
+    Throttled(Throttle),
+    /// The topic lists the replica as throttled, and the metadata has no rate. The broker's file may have one.
+    ListedAsThrottled {
+        broker: BrokerId,
+        rate_key: &'static str,
+        list_key: &'static str,
+    },
+    /// A reassignment is adding the replica, and no obstacle is known.
+    Added(BrokerId),
+    Unknown(BrokerId),
+}
+
+/// A rate that was set at runtime.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Throttle {
+    pub(super) bytes_per_second: u64,
+    key: &'static str,
+    /// The broker whose own setting it is; `None` for the cluster's.
+    broker: Option<BrokerId>,
+    /// The cluster has a setting too, which applies once the broker's is removed.
+    hides_cluster_setting: bool,
+}
+
+/// Finds causes in the metadata and in the state of the brokers' disks.
+pub(super) struct Causes<'a> {
+    image: &'a ClusterImage,
+    with_full_disk: BTreeSet<BrokerId>,
+}
+
+impl<'a> Causes<'a> {
+    pub(super) fn new(image: &'a ClusterImage, disks: &Disks) -> Self {
+        let full = disks.iter().filter(|(_, directories)| {
+            let mut directories = directories.iter().flatten();
+            directories.any(|directory| !directory.full.is_empty())
+        });
+        Self {
+            image,
+            with_full_disk: full.map(|(id, _)| *id).collect(),
+        }
+    }
+
+    /// The causes of every replica that is out of sync. Without a leader, only replicas that could be elected count.
+    pub(super) fn of(
+        &self,
+        topic: &Topic,
+        index: PartitionIndex,
+        partition: &PartitionRegistration,
+    ) -> Vec<Cause> {
+        let is_eligible = |id: &BrokerId| partition.isr.contains(id) || partition.elr.contains(id);
+        let none_eligible = partition.isr.is_empty() && partition.elr.is_empty();
+        let mut causes = Vec::new();
+        for id in &partition.replicas {
+            match partition.leader {
+                None if none_eligible || is_eligible(id) => {
+                    causes.push(self.unavailable(partition, *id).unwrap_or(Cause::NotElected(*id)));
+                }
+                Some(leader) if !partition.isr.contains(id) => {
+                    let is_new = partition.adding.contains(id);
+                    let mut found: Vec<Cause> = self.unavailable(partition, *id).into_iter().collect();
+                    if found.is_empty() {
+                        found.extend(self.with_full_disk.contains(id).then_some(Cause::DiskFull(*id)));
+                        for (end, broker) in [(CopyEnd::Follower, *id), (CopyEnd::Leader, leader)] {
+                            let is_listed = is_throttled(self.image, (&topic.name, index), broker, end);
+                            found.extend(self.throttle(end, broker, is_listed, is_new));
+                        }
+                    }
+                    if found.is_empty() {
+                        found.push(if is_new {
+                            Cause::Added(*id)
+                        } else {
+                            Cause::Unknown(*id)
+                        });
+                    }
+                    causes.append(&mut found);
+                }
+                _ => {}
+            }
+        }
+        causes
+    }
+
+    fn unavailable(&self, partition: &PartitionRegistration, id: BrokerId) -> Option<Cause> {
+        let Some(broker) = self.image.brokers.get(&id) else {
+            return Some(Cause::Unregistered(id));
+        };
+        if broker.fenced {
+            Some(Cause::Down(id))
+        } else if broker.in_controlled_shutdown {
+            Some(Cause::ShuttingDown(id))
+        } else {
+            (!broker.has_online(partition.directory_of(id)?)).then_some(Cause::DirectoryLost(id))
+        }
+    }
+
+    /// The throttle at one end of a copy. The recovery rate counts only below its default.
+    fn throttle(&self, end: CopyEnd, broker: BrokerId, is_listed: bool, is_new: bool) -> Option<Cause> {
+        let (rate_key, list_key) = match end {
+            CopyEnd::Leader => (
+                "leader.replication.throttled.rate",
+                "leader.replication.throttled.replicas",
+            ),
+            CopyEnd::Follower => (
+                "follower.replication.throttled.rate",
+                "follower.replication.throttled.replicas",
+            ),
+        };
+        let key = match (is_listed, is_new) {
+            (true, _) => rate_key,
+            (false, true) => RECOVERY_RATE,
+            (false, false) => return None,
+        };
+        let rate = |resource| self.image.config(&resource, key)?.trim().parse::<u64>().ok();
+        let (own, cluster) = (
+            rate(ConfigResource::Broker(broker)),
+            rate(ConfigResource::ClusterDefault),
+        );
+        let Some(bytes_per_second) = own.or(cluster) else {
+            return is_listed.then_some(Cause::ListedAsThrottled {
+                broker,
+                rate_key,
+                list_key,
+            });
+        };
+        let default = node_default(key).and_then(|value| value.parse().ok());
+        (bytes_per_second < default.unwrap_or(u64::MAX)).then_some(Cause::Throttled(Throttle {
+            bytes_per_second,
+            key,
+            broker: own.map(|_| broker),
+            hides_cluster_setting: own.is_some() && cluster.is_some(),
+        }))
+    }
+}
+
+impl Cause {
+    /// The cause and the next step, for a replica of `topic`.
+    pub(super) fn advice(self, topic: &str) -> String {
+        match self {
+            Self::Down(id) => format!("Start broker {id}, which is down."),
+            Self::Unregistered(id) => format!(
+                "Broker {id} is unregistered. Start it again, or run `ottla balance status` to see whether its replicas \
+                 can move."
+            ),
+            Self::ShuttingDown(id) => format!("Broker {id} is shutting down. Start it again afterwards."),
+            Self::DirectoryLost(id) => format!(
+                "The replica on broker {id} is in a log directory that is offline, missing or outdated. Restore that disk \
+                 and restart the broker."
+            ),
+            Self::NotElected(id) => {
+                format!(
+                    "Broker {id} is running, but its replica is missing, damaged or may lack records. Check its log."
+                )
+            }
+            Self::DiskFull(id) => {
+                format!(
+                    "Broker {id} has a full disk, and replicas on that disk cannot catch up. Free space there."
+                )
+            }
+            Self::Throttled(throttle) => throttle.advice(),
+            Self::ListedAsThrottled {
+                broker,
+                rate_key,
+                list_key,
+            } => format!(
+                "The replica is throttled if the configuration file of broker {broker} sets {rate_key}. To exempt the \
+                 topic, run `ottla configs alter --topic={topic} --delete {list_key}`. Otherwise check the brokers' logs."
+            ),
+            Self::Added(id) => format!(
+                "A new replica is assigned to broker {id}; `ottla partitions status {}` shows its progress.",
+                argument(topic)
+            ),
+            Self::Unknown(id) => format!(
+                "Broker {id} is running, but its replica is not in sync. If this lasts, check its log and its connection \
+                 to the leader."
+            ),
+        }
+    }
+}
+
+impl Throttle {
+    fn advice(self) -> String {
+        let Self {
+            bytes_per_second,
+            key,
+            ..
+        } = self;
+        let for_cluster = format!("`ottla configs alter --cluster --delete {key}`");
+        let (holder, mut commands) = match self.broker {
+            Some(id) => (
+                format!("broker {id}"),
+                format!("`ottla configs alter --broker {id} --delete {key}`"),
+            ),
+            None => ("every broker".to_owned(), for_cluster.clone()),
+        };
+        if self.hides_cluster_setting {
+            commands = format!("{commands} and {for_cluster}");
+        }
+        format!(
+            "Replication is throttled by {key}={bytes_per_second} (bytes per second) on {holder}. To remove the throttle, \
+             run {commands}."
+        )
+    }
+}

@@ -1,0 +1,190 @@
+//! Partitions without a leader or with replicas out of sync, grouped by topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::configs::min_insync_replicas;
+use metadata::{ClusterImage, PartitionRegistration, Topic};
+use protocol::BrokerId;
+use protocol::features::REASSIGNMENT;
+use protocol::grpc::v1::{HealthLevel, HealthProblem, IsrShortfall};
+
+use super::causes::{Cause, Causes};
+use super::{argument, named, problem};
+
+/// The most causes that one problem explains.
+const MAX_CAUSES: usize = 4;
+/// Below this rate, in bytes per second, a throttled move is worth a note.
+const LOW_THROTTLE: u64 = 1 << 20;
+
+/// What is wrong with a partition, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Trouble {
+    Offline,
+    UnderMinIsr,
+    UnderReplicated,
+}
+
+impl Trouble {
+    fn of(image: &ClusterImage, topic: &Topic, partition: &PartitionRegistration) -> Option<Self> {
+        let missing = partition.original().iter().any(|id| !partition.isr.contains(id));
+        if partition.leader.is_none() {
+            Some(Self::Offline)
+        } else if partition.isr.len() < min_insync_replicas(image, &topic.name, partition) {
+            Some(Self::UnderMinIsr)
+        } else {
+            missing.then_some(Self::UnderReplicated)
+        }
+    }
+
+    fn problem(self, image: &ClusterImage, topic: &str, affected: Affected) -> HealthProblem {
+        let which = named("partition", &affected.partitions);
+        let advice = affected.advice(topic);
+        let is_gone = |cause: &Cause| matches!(cause, Cause::Down(_) | Cause::Unregistered(_));
+        let precondition = if image.metadata_version() < REASSIGNMENT && affected.causes.iter().all(is_gone) {
+            " If no replica's broker is running, that needs `ottla features upgrade` first."
+        } else {
+            ""
+        };
+        let found = match self {
+            Self::Offline => problem(
+                HealthLevel::Critical,
+                "offline-partitions",
+                format!("Topic {topic} has no leader for {which}: clients can neither write nor read."),
+                format!(
+                    "{advice} If the data is gone for good, accept the loss with `ottla partitions recover {}`.{precondition}",
+                    argument(topic)
+                ),
+            ),
+            Self::UnderMinIsr => problem(
+                HealthLevel::Critical,
+                "under-min-isr",
+                format!(
+                    "Topic {topic} rejects records with acks=all in {which}: too few replicas are in sync."
+                ),
+                advice,
+            ),
+            Self::UnderReplicated => problem(
+                HealthLevel::Warning,
+                "under-replicated",
+                format!("Not all replicas of {which} of {topic} are in sync."),
+                advice,
+            ),
+        };
+        HealthProblem {
+            topic: topic.to_owned(),
+            partitions: affected.partitions,
+            shortfall: affected.shortfall,
+            ..found
+        }
+    }
+}
+
+/// The partitions of one topic that have the same trouble.
+#[derive(Default)]
+struct Affected {
+    partitions: Vec<i32>,
+    causes: BTreeSet<Cause>,
+    /// Of the first partition, if it is below `min.insync.replicas`.
+    shortfall: Option<IsrShortfall>,
+}
+
+impl Affected {
+    fn advice(&self, topic: &str) -> String {
+        let causes = self.causes.iter().take(MAX_CAUSES);
+        let mut sentences: Vec<String> = causes.map(|cause| cause.advice(topic)).collect();
+        if self.causes.is_empty() || self.causes.len() > MAX_CAUSES {
+            sentences.push(format!(
+                "`ottla topics describe {}` lists all replicas.",
+                argument(topic)
+            ));
+        }
+        sentences.join(" ")
+    }
+}
+
+/// The problems of all partitions.
+#[derive(Default)]
+pub(super) struct PartitionProblems {
+    pub(super) problems: Vec<HealthProblem>,
+    pub(super) counts: BTreeMap<Trouble, u32>,
+    /// The brokers whose absence is the only cause of the worst trouble.
+    pub(super) blamed: BTreeSet<BrokerId>,
+}
+
+impl PartitionProblems {
+    pub(super) fn find(image: &ClusterImage, causes: &Causes<'_>) -> Self {
+        let mut found = Self::default();
+        let mut all_causes: BTreeMap<Trouble, BTreeSet<Cause>> = BTreeMap::new();
+        for topic in image.topics.values() {
+            let mut troubles: BTreeMap<Trouble, Affected> = BTreeMap::new();
+            for (index, partition) in &topic.partitions {
+                let Some(trouble) = Trouble::of(image, topic, partition) else {
+                    continue;
+                };
+                *found.counts.entry(trouble).or_default() += 1;
+                let affected = troubles.entry(trouble).or_default();
+                affected.partitions.push(index.get());
+                affected.causes.extend(causes.of(topic, *index, partition));
+                if trouble == Trouble::UnderMinIsr && affected.shortfall.is_none() {
+                    affected.shortfall = Some(shortfall(image, topic, partition));
+                }
+            }
+            for (trouble, affected) in troubles {
+                all_causes.entry(trouble).or_default().extend(&affected.causes);
+                found
+                    .problems
+                    .push(trouble.problem(image, topic.name.as_str(), affected));
+            }
+        }
+        let worst = all_causes.into_values().next().unwrap_or_default();
+        // A replica that is being added is a consequence, not a cause.
+        let worst = worst
+            .into_iter()
+            .filter(|cause| !matches!(cause, Cause::Added(_)));
+        let down = worst.map(|cause| match cause {
+            Cause::Down(id) => Some(id),
+            _ => None,
+        });
+        found.blamed = down.collect::<Option<_>>().unwrap_or_default();
+        found
+    }
+}
+
+fn shortfall(image: &ClusterImage, topic: &Topic, partition: &PartitionRegistration) -> IsrShortfall {
+    let missing = partition.replicas.iter().filter(|id| !partition.isr.contains(id));
+    IsrShortfall {
+        in_sync: partition.isr.len() as u32,
+        needed: min_insync_replicas(image, &topic.name, partition) as u32,
+        missing: missing.map(|id| id.get()).collect(),
+    }
+}
+
+/// Notes for otherwise healthy partitions whose reassignment is behind a low throttle.
+pub(super) fn throttled_moves(image: &ClusterImage, causes: &Causes<'_>) -> Vec<HealthProblem> {
+    let mut topics: BTreeMap<&str, Affected> = BTreeMap::new();
+    for tp in &image.reassigned {
+        let (Some(topic), Some(partition)) = (image.topics.get(&tp.topic_id), image.partition(*tp)) else {
+            continue;
+        };
+        let mut low = causes.of(topic, tp.partition, partition);
+        low.retain(
+            |cause| matches!(cause, Cause::Throttled(throttle) if throttle.bytes_per_second < LOW_THROTTLE),
+        );
+        if !low.is_empty() && Trouble::of(image, topic, partition).is_none() {
+            let affected = topics.entry(topic.name.as_str()).or_default();
+            affected.partitions.push(tp.partition.get());
+            affected.causes.extend(low);
+        }
+    }
+    let notes = topics.into_iter().map(|(topic, affected)| {
+        let which = named("partition", &affected.partitions);
+        let sentence = format!("The reassignment of {which} of {topic} is throttled.");
+        let advice = affected.advice(topic);
+        HealthProblem {
+            topic: topic.to_owned(),
+            partitions: affected.partitions,
+            ..problem(HealthLevel::Ok, "throttled-move", sentence, advice)
+        }
+    });
+    notes.collect()
+}
