@@ -2,9 +2,10 @@
 # The web console as a user has it: a headless Chromium, three brokers and three controllers, a leader killed while one
 # looks.
 #
-#   tests/console/run.sh [--full]
+#   tests/console/run.sh [--short | --full]
 #
-# --full looks for one record among a million, where the quick form has 100,000. OTTLA_BIN names a binary to use instead
+# --short only loads the console and tries requests from another site; scripts/test.sh runs this form.
+# --full looks for one record among a million instead of 100,000. OTTLA_BIN names a binary to use instead
 # of a development build, CHROMIUM a browser. PICTURES names a folder for pictures of what was seen.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -18,10 +19,14 @@ if [ -z "$browser" ]; then
 fi
 export CHROMIUM=$browser
 export CONSOLE_RECORDS=100000
-if [ "${1:-}" = --full ]; then
-  CONSOLE_RECORDS=1000000
-  shift
-fi
+# The part that kills brokers is last.
+parts=(looks keyboard records groups smoke other_site faults)
+case ${1:-} in
+  --full) CONSOLE_RECORDS=1000000 ;;
+  --short) parts=(smoke other_site) ;;
+  "") ;;
+  *) echo "unknown argument $1; use --short or --full" >&2 && exit 2 ;;
+esac
 if [ -z "${OTTLA_BIN:-}" ]; then
   require cargo cc
   cargo build --quiet "${as_tested[@]}" --bin ottla --locked
@@ -46,8 +51,7 @@ base_port=$(node tests/console/free_ports.mjs)
 export CLUSTER_DATA="$work/data" CLUSTER_PORT="$base_port"
 scripts/start-cluster.sh --data "$CLUSTER_DATA" --base-port "$base_port" >/dev/null
 failed=0
-# The one that kills brokers last.
-for part in looks keyboard records groups faults; do
+for part in "${parts[@]}"; do
   node --test --test-reporter=spec "tests/console/$part.test.mjs" || failed=1
 done
 exit "$failed"
