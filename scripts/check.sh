@@ -21,6 +21,7 @@ if [ $# -gt 0 ] && [ "$1" != --all ]; then
 fi
 
 cargo fmt --all --check
+scripts/lint.sh
 cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
 RUSTDOCFLAGS="-D warnings" cargo doc "${as_tested[@]}" --no-deps --locked --quiet
 

@@ -58,17 +58,21 @@ fi
 if [ -n "${OTTLA_BIN:-}" ]; then
   ottla=$OTTLA_BIN
 else
-  build=(cargo build --quiet --manifest-path "$root/Cargo.toml" --locked)
+  build=(cargo build --manifest-path "$root/Cargo.toml" --locked)
   if [ "$profile" = release ]; then
     build+=(--release --package ottla)
   else
     . "$root/scripts/requirements.sh"
     build+=("${as_tested[@]}" --bin ottla)
   fi
-  echo "building ottla ($profile)…" >&2
-  "${build[@]}" >&2
   target=${CARGO_TARGET_DIR:-$root/target}
   ottla="$target/$profile/ottla"
+  if [ -x "$ottla" ]; then
+    echo "building ottla ($profile)…" >&2
+  else
+    echo "building ottla ($profile). This happens once, and takes up to 15 minutes on two cores." >&2
+  fi
+  "${build[@]}" >&2
 fi
 
 mkdir -p "$data"/{config,logs,pids}

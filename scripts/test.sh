@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs what the tests need and runs them all: formatting, lints, documentation, every crate's
-# tests, and the real clients and faults against real processes.
+# Installs what the tests need and runs them: formatting, lints, documentation, every crate's tests, and real clients, a
+# browser and faults against real processes. docs/internals/testing.md lists the suites that it leaves out.
 #
 #   scripts/test.sh
 #
@@ -36,10 +36,12 @@ step formatting
 cargo fmt --all --check
 step lints
 cargo clippy --workspace --all-targets --locked -- -D warnings
+scripts/lint.sh
 step documentation
 RUSTDOCFLAGS="-D warnings" cargo doc "${as_tested[@]}" --no-deps --locked --quiet
 step "the console's pages: types, lints, tests, and that dist/ is what they make"
 (cd crates/broker/console && again npm ci --silent && npm run --silent check)
+(cd tests/console && ../../crates/broker/console/node_modules/.bin/biome lint --error-on-warnings .)
 step "alert rules"
 deploy/check.sh rules
 step "tests of every crate"
@@ -61,6 +63,8 @@ rm -f "$later"
 cargo test --workspace --locked --doc
 step "stock clients: confluent-kafka, kafka-python, aiokafka, kcat, Apache Kafka's Java tools"
 tests/clients/run.sh
+step "the console in a browser"
+tests/console/run.sh --short
 step "a running cluster, restarted node by node"
 tests/upgrade/run.sh
 step "the main job, small"

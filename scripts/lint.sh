@@ -1,0 +1,39 @@
+#!/usr/bin/env bash
+# Lints the Python and shell files that scripts/lint-exempt.txt does not list: shellcheck, ruff, and mypy for Python that is not
+# a test. Installs each tool when there is a file for it.
+#
+#   scripts/lint.sh
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+# shellcheck source=/dev/null
+. scripts/requirements.sh
+
+# Prints the files with this extension that are not exempt. It needs no git, so that it also works in a source archive.
+files_to_lint() {
+  find . \( -name '.?*' -o -name target -o -name node_modules -o -path ./data \) -prune \
+    -o -type f -name "*.$1" -printf '%P\n' | sort | { grep -vxFf scripts/lint-exempt.txt || true; }
+}
+
+mapfile -t shell_files < <(files_to_lint sh)
+require shellcheck
+shellcheck "${shell_files[@]}"
+
+mapfile -t python_files < <(files_to_lint py)
+if [ ${#python_files[@]} -gt 0 ]; then
+  require python3
+  python3 -c 'import ensurepip, venv' 2>/dev/null || require python3-venv
+  venv=${CARGO_TARGET_DIR:-target}/linters
+  if ! cmp -s scripts/lint-requirements.txt "$venv/installed.txt"; then
+    python3 -m venv --clear "$venv"
+    again "$venv/bin/pip" install --quiet --disable-pip-version-check --requirement scripts/lint-requirements.txt
+    cp scripts/lint-requirements.txt "$venv/installed.txt"
+  fi
+  "$venv/bin/ruff" check --no-cache --quiet "${python_files[@]}"
+  mapfile -t typed_files < <(printf '%s\n' "${python_files[@]}" | grep -vE '(^|/)(tests/|test_[^/]*$)')
+  if [ ${#typed_files[@]} -gt 0 ]; then
+    # Exempt modules that these files import have no annotations, and are not checked.
+    "$venv/bin/mypy" --strict --follow-imports=silent --allow-untyped-calls --explicit-package-bases \
+      --cache-dir "$venv/cache" "${typed_files[@]}"
+  fi
+fi
+echo "lint: ok (${#shell_files[@]} shell and ${#python_files[@]} Python files)"
