@@ -11,12 +11,19 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use crate::ServerTls;
 use crate::material::{Keys, TlsError, provider, roots, versions};
 use crate::renewable::{Renewable, Renewed};
 use crate::source::{Source, Texts};
 
 /// Whom to trust, and what to show, as the files say now.
-pub struct ClientTls(Renewable<Arc<ClientConfig>>);
+pub struct ClientTls(Origin);
+
+enum Origin {
+    Files(Box<Renewable<Arc<ClientConfig>>>),
+    /// A node presents the same certificate at both ends, so one validation decides for both.
+    Node(Arc<ServerTls>),
+}
 
 impl fmt::Debug for ClientTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -31,24 +38,35 @@ impl ClientTls {
             keys,
             trust: Some(trust),
         };
-        Renewable::new(source, config).map(Self)
+        Renewable::new(source, config).map(|files| Self(Origin::Files(Box::new(files))))
+    }
+
+    /// Uses the stores of a node's internal port.
+    pub(crate) fn of_node(server: Arc<ServerTls>) -> Self {
+        Self(Origin::Node(server))
     }
 
     /// Shakes hands with `host`, which must have a certificate for that name or address.
     pub async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, format!("{host}: {error}")))?;
-        let connector = TlsConnector::from(Arc::clone(&*self.0.current()));
-        connector.connect(name, stream).await
+        let config = match &self.0 {
+            Origin::Files(files) => Arc::clone(&*files.current()),
+            Origin::Node(server) => server.client_config().expect("a node has both configurations"),
+        };
+        TlsConnector::from(config).connect(name, stream).await
     }
 
     /// Reads the files again, and goes by them where they have changed and fit.
     pub fn renew(&self) -> Renewed {
-        self.0.renew(|source, texts, _| config(source, texts))
+        match &self.0 {
+            Origin::Files(files) => files.renew(|source, texts, _| config(source, texts)),
+            Origin::Node(server) => server.renew(),
+        }
     }
 }
 
-fn config(source: &Source, texts: &Texts) -> Result<Arc<ClientConfig>, TlsError> {
+pub(crate) fn config(source: &Source, texts: &Texts) -> Result<Arc<ClientConfig>, TlsError> {
     let refused = |error| TlsError::Refused {
         place: source.keys_place(),
         source: error,

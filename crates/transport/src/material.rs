@@ -9,14 +9,15 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use security::tls::TlsVersion;
 
-use crate::certificate::{Certificate, UnreadableCertificate};
 use crate::source::{Source, Texts};
+use crate::validation::{check_version, invalid, is_issuer, parse};
+use crate::{Certificate, CertificateProblem};
 
 /// Why TLS cannot be set up, or a renewed certificate is not taken.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read.
-    #[error("cannot read {}: {source}", path.display())]
+    #[error("cannot read {}: {source}; check the path, and that this user may read the file", path.display())]
     File {
         /// The file.
         path: PathBuf,
@@ -39,16 +40,23 @@ pub enum TlsError {
     #[error("{0} has no certificate: it must be a PEM text with `-----BEGIN CERTIFICATE-----`")]
     NoCertificate(String),
     /// A PEM text that is damaged.
-    #[error("{place} is damaged: {why}")]
+    #[error("{place} is damaged ({why}): replace it with a complete PEM text")]
     Damaged {
         /// The file, or the configuration key.
         place: String,
         /// What is wrong with it.
         why: String,
     },
-    /// A certificate that cannot be read.
-    #[error(transparent)]
-    Certificate(#[from] UnreadableCertificate),
+    /// A certificate that cannot be used.
+    #[error("{place}: the certificate {certificate} {problem}")]
+    Invalid {
+        /// The file, or the configuration key.
+        place: Box<str>,
+        /// Its subject and serial number.
+        certificate: Box<str>,
+        /// What is wrong, and the remedy.
+        problem: CertificateProblem,
+    },
     /// `ssl.principal.mapping.rules` cannot be read.
     #[error("ssl.principal.mapping.rules: {0}")]
     Mapping(#[from] security::InvalidMapping),
@@ -60,7 +68,7 @@ pub enum TlsError {
         /// Those that there are.
         known: String,
     },
-    /// What does not go together: a key of another certificate, say.
+    /// Settings that rustls rejects, such as cipher suites that fit no enabled version.
     #[error("{place}: {source}")]
     Refused {
         /// The file, or the configuration key.
@@ -83,26 +91,6 @@ pub enum TlsError {
          listener"
     )]
     NoAuthority,
-    /// A renewed certificate is for somebody else.
-    #[error(
-        "the renewed certificate is for {new} and the last one was for {old}: set ssl.allow.dn.changes=true and \
-         restart if that is meant"
-    )]
-    OtherName {
-        /// The distinguished name before.
-        old: String,
-        /// The one of the renewed certificate.
-        new: String,
-    },
-    /// A renewed certificate lacks names that clients may go by.
-    #[error(
-        "the renewed certificate is no longer for {missing}: set ssl.allow.san.changes=true and restart if that is \
-         meant"
-    )]
-    MissingNames {
-        /// The names that it lacks.
-        missing: String,
-    },
 }
 
 /// A private key with its certificates.
@@ -119,16 +107,58 @@ impl Keys {
             return Ok(None);
         };
         let place = source.keys_place();
-        let chain = certificates(pem, &place)?;
-        let first = chain
-            .first()
-            .ok_or_else(|| TlsError::NoCertificate(place.clone()))?;
+        let mut all = certificates(pem, &place)?;
+        let Some(first) = all.first() else {
+            return Err(TlsError::NoCertificate(place));
+        };
+        let key = private_key(pem, place.clone())?;
+        let signer = provider(&[])?.key_provider.load_private_key(key.clone_key());
+        let signer = signer.map_err(|_| invalid(&place, first, CertificateProblem::UnsupportedKey))?;
+        let read = |der: &[u8]| {
+            Certificate::read(der).map_err(|error| TlsError::Damaged {
+                place: place.clone(),
+                why: error.to_string(),
+            })
+        };
+        read(first)?;
+        let public_key = signer.public_key();
+        let has_key = |der: &CertificateDer<'_>| {
+            let both = parse(der).zip(public_key.as_ref());
+            both.is_some_and(|(parsed, key)| parsed.public_key().raw == key.as_ref())
+        };
+        let Some(own) = all.iter().position(has_key) else {
+            return Err(invalid(&place, first, CertificateProblem::KeyMismatch));
+        };
+        // A converted Java key store may begin with its CA.
+        let chain = if own == 0 {
+            all
+        } else {
+            chain_of(all.remove(own), all)
+        };
+        check_version(&chain[0]).map_err(|problem| invalid(&place, &chain[0], problem))?;
         Ok(Some(Self {
-            certificate: Certificate::read(first)?,
-            key: private_key(pem, place)?,
+            certificate: read(&chain[0])?,
+            key,
             chain,
         }))
     }
+}
+
+/// `leaf`, followed by its issuers among `others` in the order that TLS requires.
+fn chain_of(
+    leaf: CertificateDer<'static>,
+    mut others: Vec<CertificateDer<'static>>,
+) -> Vec<CertificateDer<'static>> {
+    let mut chain = vec![leaf];
+    while let Some(at) = others
+        .iter()
+        .position(|other| is_issuer(other, &chain[chain.len() - 1]))
+    {
+        let issuer = others.remove(at);
+        others.retain(|other| *other != issuer);
+        chain.push(issuer);
+    }
+    chain
 }
 
 fn private_key(pem: &[u8], place: String) -> Result<PrivateKeyDer<'static>, TlsError> {
@@ -146,7 +176,7 @@ fn private_key(pem: &[u8], place: String) -> Result<PrivateKeyDer<'static>, TlsE
     })
 }
 
-fn certificates(pem: &[u8], place: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(crate) fn certificates(pem: &[u8], place: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     read.map_err(|error| TlsError::Damaged {
         place: place.to_owned(),
@@ -162,9 +192,9 @@ pub(crate) fn roots(source: &Source, texts: &Texts) -> Result<Option<Arc<RootCer
     let place = source.trust_place();
     let mut roots = RootCertStore::empty();
     for certificate in certificates(pem, &place)? {
-        roots.add(certificate).map_err(|source| TlsError::Refused {
+        roots.add(certificate).map_err(|error| TlsError::Damaged {
             place: place.clone(),
-            source,
+            why: format!("certificate {}: {error}", roots.len() + 1),
         })?;
     }
     if roots.is_empty() {

@@ -1,11 +1,12 @@
 //! A node's two sides of TLS towards the others of its cluster.
 
-use std::fmt;
 use std::sync::Arc;
 
+use protocol::BrokerId;
 use security::tls::{ClientAuth, NodeTlsSettings, TlsStep};
 
-use crate::{Certificate, ClientTls, Dialer, Renewed, ServerTls, TlsError};
+use crate::validation::ExpectedNode;
+use crate::{ClientTls, Dialer, ServerTls, TlsError};
 
 /// `ssl.principal.mapping.rules` that fit every name.
 const WHOLE_NAME: &str = "DEFAULT";
@@ -21,44 +22,35 @@ struct Both {
     client: Arc<ClientTls>,
 }
 
-/// Certificates that are read again when their files change.
-pub trait Credentials: fmt::Debug + Send + Sync {
-    /// Reads the files again, and goes by them where they have changed and fit.
-    fn renew(&self) -> Renewed;
-
-    /// What is shown to others.
-    fn certificate(&self) -> Certificate;
-}
-
-impl Credentials for ServerTls {
-    fn renew(&self) -> Renewed {
-        Self::renew(self)
-    }
-
-    fn certificate(&self) -> Certificate {
-        Self::certificate(self)
-    }
-}
-
 impl NodeTls {
     /// Neither has TLS.
     pub const fn none() -> Self {
         Self(None)
     }
 
-    /// Reads the node's certificate and those of the cluster's CA.
+    /// Reads the node's certificate and those of the cluster's CA. Fails if other nodes require a certificate that
+    /// identifies this node, and it does not.
     pub fn new(settings: &NodeTlsSettings) -> Result<Self, TlsError> {
         let mut tls = settings.tls.clone();
         // Health is told to everybody; who may ask for more is judged by request.
         tls.client_auth = ClientAuth::Requested;
         // The rules are for clients' names. A node is who its certificate's URI says.
         WHOLE_NAME.clone_into(&mut tls.principal_rules);
-        let trust = tls.trust.clone().ok_or(TlsError::NoAuthority)?;
-        let client = ClientTls::new(Some(tls.keys.clone()), trust)?;
+        if tls.trust.is_none() {
+            return Err(TlsError::NoAuthority);
+        }
+        let node = ExpectedNode {
+            id: BrokerId(settings.node_id),
+            hosts: settings.hosts.clone(),
+        };
+        let server = Arc::new(ServerTls::for_node(tls, Some(node))?);
+        if settings.step == TlsStep::Require {
+            server.check_node()?;
+        }
         Ok(Self(Some(Both {
             step: settings.step,
-            server: Arc::new(ServerTls::new(tls)?),
-            client: Arc::new(client),
+            client: Arc::new(ClientTls::of_node(Arc::clone(&server))),
+            server,
         })))
     }
 
@@ -80,23 +72,8 @@ impl NodeTls {
         self.0.as_ref().is_some_and(|both| both.step == TlsStep::Require)
     }
 
-    /// The certificates, to be kept up; `None` where there are none.
-    pub fn credentials(&self) -> Option<Arc<dyn Credentials>> {
-        let both = self.0.clone()?;
-        Some(Arc::new(both))
-    }
-}
-
-impl Credentials for Both {
-    fn renew(&self) -> Renewed {
-        match (self.server.renew(), self.client.renew()) {
-            (Renewed::No, renewed) => renewed,
-            (Renewed::Yes, Renewed::Refused(why)) => Renewed::Refused(why),
-            (renewed, _) => renewed,
-        }
-    }
-
-    fn certificate(&self) -> Certificate {
-        self.server.certificate()
+    /// The stores of both directions, for renewal; `None` without TLS.
+    pub fn credentials(&self) -> Option<Arc<ServerTls>> {
+        self.server().cloned()
     }
 }

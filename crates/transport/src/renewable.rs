@@ -23,8 +23,14 @@ pub enum Renewed {
 pub(crate) struct Renewable<T> {
     source: Source,
     current: ArcSwap<T>,
-    /// What was read last, good or not; `None` where it could not be read.
-    seen: Mutex<Option<Texts>>,
+    seen: Mutex<Seen>,
+}
+
+struct Seen {
+    /// What `current` was made from.
+    accepted: Texts,
+    /// What was read last and why it was rejected, so that it is reported once.
+    rejected: Option<(Option<Texts>, String)>,
 }
 
 impl<T> Renewable<T> {
@@ -36,7 +42,10 @@ impl<T> Renewable<T> {
         Ok(Self {
             current: ArcSwap::from_pointee(make(&source, &texts)?),
             source,
-            seen: Mutex::new(Some(texts)),
+            seen: Mutex::new(Seen {
+                accepted: texts,
+                rejected: None,
+            }),
         })
     }
 
@@ -44,26 +53,36 @@ impl<T> Renewable<T> {
         self.current.load_full()
     }
 
-    /// Reads the files again. `make` may refuse what they say now against what held before.
+    pub(crate) fn source(&self) -> &Source {
+        &self.source
+    }
+
+    /// Reads the files again. `make` may reject them. Rejected files are tried again by every call, because a certificate
+    /// may have become valid.
     pub(crate) fn renew(&self, make: impl FnOnce(&Source, &Texts, &T) -> Result<T, TlsError>) -> Renewed {
         let mut seen = self.seen.lock();
-        let texts = match self.source.read() {
-            Ok(texts) if seen.as_ref() == Some(&texts) => return Renewed::No,
-            Ok(texts) => texts,
-            Err(_) if seen.is_none() => return Renewed::No,
-            Err(error) => {
-                *seen = None;
-                return Renewed::Refused(error);
+        let (texts, error) = match self.source.read() {
+            Ok(texts) if texts == seen.accepted => {
+                return seen.rejected.take().map_or(Renewed::No, |_| Renewed::Yes);
             }
+            Ok(texts) => match make(&self.source, &texts, &self.current()) {
+                Ok(made) => {
+                    self.current.store(Arc::new(made));
+                    *seen = Seen {
+                        accepted: texts,
+                        rejected: None,
+                    };
+                    return Renewed::Yes;
+                }
+                Err(error) => (Some(texts), error),
+            },
+            Err(error) => (None, error),
         };
-        let made = make(&self.source, &texts, &self.current.load());
-        *seen = Some(texts);
-        match made {
-            Ok(made) => {
-                self.current.store(Arc::new(made));
-                Renewed::Yes
-            }
-            Err(error) => Renewed::Refused(error),
+        let rejected = Some((texts, error.to_string()));
+        if seen.rejected == rejected {
+            return Renewed::No;
         }
+        seen.rejected = rejected;
+        Renewed::Refused(error)
     }
 }

@@ -1,18 +1,24 @@
 //! A listener's side of TLS. Files that change are read again; open connections live on.
 
-use std::fmt;
 use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+use std::{fmt, io};
 
-use rustls::ServerConfig;
 use rustls::server::WebPkiClientVerifier;
-use security::tls::{ClientAuth, Renewal, TlsSettings};
+use rustls::{ClientConfig, ServerConfig};
+use security::tls::{ClientAuth, TlsSettings};
 use security::{Principal, PrincipalMapping};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 use crate::certificate::Certificate;
-use crate::material::{Keys, TlsError, provider, roots, versions};
+use crate::client;
+use crate::material::{Keys, TlsError, certificates, provider, roots, versions};
+use crate::rejected_client::{Explaining, explained};
 use crate::renewable::{Renewable, Renewed};
 use crate::source::{Source, Texts};
+use crate::validation::{ExpectedNode, Stores};
 
 /// What HTTP clients may speak. Kafka's clients name nothing.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -21,18 +27,22 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 pub struct ServerTls {
     settings: TlsSettings,
     mapping: PrincipalMapping,
+    /// Set for the internal port.
+    node: Option<ExpectedNode>,
     material: Renewable<Current>,
 }
 
 struct Current {
     config: Arc<ServerConfig>,
-    certificate: Certificate,
+    /// For a node's outgoing connections.
+    client: Option<Arc<ClientConfig>>,
+    stores: Stores,
 }
 
 impl fmt::Debug for ServerTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ServerTls")
-            .field("certificate", &self.material.current().certificate)
+            .field("certificate", &self.certificate())
             .finish_non_exhaustive()
     }
 }
@@ -40,14 +50,21 @@ impl fmt::Debug for ServerTls {
 impl ServerTls {
     /// Reads keys and certificates.
     pub fn new(settings: TlsSettings) -> Result<Self, TlsError> {
+        Self::for_node(settings, None)
+    }
+
+    pub(crate) fn for_node(settings: TlsSettings, node: Option<ExpectedNode>) -> Result<Self, TlsError> {
         let source = Source {
             keys: Some(settings.keys.clone()),
             trust: settings.trust.clone(),
         };
-        let material = Renewable::new(source, |source, texts| Current::new(&settings, source, texts))?;
+        let material = Renewable::new(source, |source, texts| {
+            Current::new(&settings, node.as_ref(), source, texts)
+        })?;
         Ok(Self {
             mapping: PrincipalMapping::parse(&settings.principal_rules)?,
             settings,
+            node,
             material,
         })
     }
@@ -57,28 +74,69 @@ impl ServerTls {
         self.mapping.principal(&certificate.subject)
     }
 
-    /// Takes the next connection's handshake.
-    pub fn acceptor(&self) -> TlsAcceptor {
-        TlsAcceptor::from(Arc::clone(&self.material.current().config))
+    /// Performs a handshake. If the peer's certificate is rejected, the error names it and the remedy.
+    pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(&self, stream: S) -> io::Result<TlsStream<S>> {
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.material.current().config));
+        explained(acceptor.accept(stream)).await
     }
 
     /// What the listener's own certificate says.
     pub fn certificate(&self) -> Certificate {
-        self.material.current().certificate.clone()
+        self.material.current().stores.certificate.clone()
     }
 
-    /// Reads the files again, and goes by them where they have changed and fit.
+    /// The file or configuration key of the key store.
+    pub fn key_store(&self) -> String {
+        self.material.source().keys_place()
+    }
+
+    /// Whether peers can accept the certificate in use.
+    pub fn validate(&self) -> Result<(), TlsError> {
+        let stores = &self.material.current().stores;
+        stores.validate(
+            self.material.source(),
+            self.node.as_ref(),
+            unix_seconds(SystemTime::now()),
+        )
+    }
+
+    /// Whether the certificate in use identifies the node.
+    pub(crate) fn check_node(&self) -> Result<(), TlsError> {
+        let stores = &self.material.current().stores;
+        let source = self.material.source();
+        self.node
+            .as_ref()
+            .map_or(Ok(()), |node| stores.check_node(source, node.id))
+    }
+
+    pub(crate) fn client_config(&self) -> Option<Arc<ClientConfig>> {
+        self.material.current().client.clone()
+    }
+
+    /// Reads the files again, and uses them if they have changed and are valid.
     pub fn renew(&self) -> Renewed {
-        self.material.renew(|source, texts, last| {
-            let renewed = Current::new(&self.settings, source, texts)?;
-            check_renewal(self.settings.renewal, &last.certificate, &renewed.certificate)?;
-            Ok(renewed)
+        self.renew_at(SystemTime::now())
+    }
+
+    /// As [`Self::renew`], with the dates checked against `now`.
+    pub fn renew_at(&self, now: SystemTime) -> Renewed {
+        let (node, allowed) = (self.node.as_ref(), self.settings.renewal);
+        self.material.renew(|source, texts, old| {
+            let new = Current::new(&self.settings, node, source, texts)?;
+            new.stores
+                .validate_renewal(&old.stores, source, node, allowed, unix_seconds(now))?;
+            Ok(new)
         })
     }
 }
 
 impl Current {
-    fn new(settings: &TlsSettings, source: &Source, texts: &Texts) -> Result<Self, TlsError> {
+    fn new(
+        settings: &TlsSettings,
+        node: Option<&ExpectedNode>,
+        source: &Source,
+        texts: &Texts,
+    ) -> Result<Self, TlsError> {
         let Keys {
             key,
             chain,
@@ -92,7 +150,8 @@ impl Current {
         let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions(&settings.versions))
             .map_err(refused)?;
-        let config = match (settings.client_auth, roots(source, texts)?) {
+        let roots = roots(source, texts)?;
+        let config = match (settings.client_auth, roots.clone()) {
             (ClientAuth::None, _) => config.with_no_client_auth(),
             (_, None) => return Err(TlsError::NoCertificate(source.trust_place())),
             (asked, Some(roots)) => {
@@ -104,35 +163,29 @@ impl Current {
                     place: source.trust_place(),
                     why: error.to_string(),
                 })?;
-                config.with_client_cert_verifier(verifier)
+                config.with_client_cert_verifier(Arc::new(Explaining {
+                    inner: verifier,
+                    trust_store: source.trust_place(),
+                }))
             }
         };
-        let mut config = config.with_single_cert(chain, key).map_err(refused)?;
+        let mut config = config.with_single_cert(chain.clone(), key).map_err(refused)?;
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
+        let trusted = certificates(texts.trust.as_deref().unwrap_or_default(), &source.trust_place())?;
         Ok(Self {
             config: Arc::new(config),
-            certificate,
+            client: node.map(|_| client::config(source, texts)).transpose()?,
+            stores: Stores {
+                chain,
+                certificate,
+                trusted,
+                roots,
+            },
         })
     }
 }
 
-/// A renewed certificate must be for whom the last one was, unless it was said that it need not.
-fn check_renewal(renewal: Renewal, old: &Certificate, new: &Certificate) -> Result<(), TlsError> {
-    if !renewal.may_change_name && old.subject != new.subject {
-        return Err(TlsError::OtherName {
-            old: old.subject.clone(),
-            new: new.subject.clone(),
-        });
-    }
-    let missing: Vec<_> = old
-        .alternative_names
-        .difference(&new.alternative_names)
-        .cloned()
-        .collect();
-    if !renewal.may_drop_names && !missing.is_empty() {
-        return Err(TlsError::MissingNames {
-            missing: missing.join(", "),
-        });
-    }
-    Ok(())
+fn unix_seconds(time: SystemTime) -> i64 {
+    time.duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_secs() as i64)
 }

@@ -3,13 +3,18 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use protocol::BrokerId;
-use security::tls::{ClientAuth, KeyStore, Renewal, TlsSettings, TlsVersion, TrustStore};
+use security::tls::{
+    ClientAuth, KeyStore, NodeTlsSettings, Renewal, TlsSettings, TlsStep, TlsVersion, TrustStore,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use transport::{Authority, Certificate, ClientTls, Holder, Renewed, ServerTls, TlsError};
+use transport::{
+    Authority, Certificate, CertificateProblem as Problem, ClientTls, Dialer, Holder, NodeTls, Renewed,
+    ServerTls, TlsError,
+};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -47,7 +52,27 @@ impl Files {
     }
 
     fn server(&self, keys: &Path, client_auth: ClientAuth) -> ServerTls {
-        let settings = TlsSettings {
+        ServerTls::new(self.settings(keys, client_auth)).expect("good files")
+    }
+
+    /// Node 2, whose renewed certificate may have other names.
+    fn node(&self, keys: &Path, step: TlsStep) -> Result<NodeTls, TlsError> {
+        let mut tls = self.settings(keys, ClientAuth::Required);
+        tls.renewal = Renewal {
+            may_change_name: true,
+            may_drop_names: true,
+        };
+        let hosts = vec!["127.0.0.1".to_owned()];
+        NodeTls::new(&NodeTlsSettings {
+            tls,
+            step,
+            node_id: 2,
+            hosts,
+        })
+    }
+
+    fn settings(&self, keys: &Path, client_auth: ClientAuth) -> TlsSettings {
+        TlsSettings {
             keys: KeyStore::File(keys.to_owned()),
             trust: Some(TrustStore::File(self.path("ca"))),
             client_auth,
@@ -55,8 +80,7 @@ impl Files {
             cipher_suites: Vec::new(),
             principal_rules: "DEFAULT".to_owned(),
             renewal: Renewal::default(),
-        };
-        ServerTls::new(settings).expect("good files")
+        }
     }
 
     fn client(&self, keys: Option<PathBuf>) -> ClientTls {
@@ -69,10 +93,9 @@ impl Files {
 async fn shake(server: &ServerTls, client: &ClientTls) -> io::Result<Option<Certificate>> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
-    let acceptor = server.acceptor();
     let accept = async {
         let (stream, _) = listener.accept().await?;
-        let mut stream = acceptor.accept(stream).await?;
+        let mut stream = server.accept(stream).await?;
         stream.write_all(b"hello").await?;
         stream.shutdown().await?;
         let shown = stream.get_ref().1.peer_certificates();
@@ -154,7 +177,10 @@ async fn renewed_files_hold_for_new_connections() {
         assert!(
             matches!(
                 refused,
-                Renewed::Refused(TlsError::OtherName { .. } | TlsError::MissingNames { .. })
+                Renewed::Refused(TlsError::Invalid {
+                    problem: Problem::OtherSubject(_) | Problem::MissingNames(_),
+                    ..
+                })
             ),
             "{refused:?}"
         );
@@ -188,4 +214,194 @@ fn what_cannot_be_used_is_named() {
     let others = fs::read_to_string(files.issue("other", "other", None)).expect("there");
     let others_key = &others[..others.find("-----BEGIN CERTIFICATE").expect("there")];
     assert!(refused(&format!("{others_key}{certificate}")).contains("bad.pem"));
+}
+
+/// The message of a rejected renewal.
+fn rejection(renewed: Renewed) -> String {
+    match renewed {
+        Renewed::Refused(error) => error.to_string(),
+        other => panic!("not rejected: {other:?}"),
+    }
+}
+
+/// The certificate that `dialer` presents to `server`.
+async fn presented(server: &ServerTls, dialer: &Dialer) -> Certificate {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("bound").to_string();
+    let accept = async {
+        let (stream, _) = listener.accept().await.expect("a connection");
+        let stream = server.accept(stream).await.expect("a handshake");
+        let chain = stream.get_ref().1.peer_certificates().expect("a certificate");
+        Certificate::read(&chain[0]).expect("readable")
+    };
+    tokio::join!(accept, dialer.check(&address, tokio::time::Instant::now() + DAY)).0
+}
+
+#[tokio::test]
+async fn a_rejected_node_certificate_is_used_in_neither_direction() {
+    let (files, others) = (Files::new(), Files::new());
+    let keys = files.issue("node", "good", Some(2));
+    let node = files.node(&keys, TlsStep::Require).expect("valid");
+    let own = node.server().expect("TLS");
+    let peer = files.server(&files.issue("peer", "peer", Some(1)), ClientAuth::Required);
+    let read = |path: PathBuf| fs::read_to_string(path).expect("readable");
+    let holder = Holder {
+        name: "bad".to_owned(),
+        hosts: vec!["elsewhere".to_owned()],
+        node: Some(BrokerId(2)),
+    };
+    let [elsewhere, second] = [(); 2].map(|()| files.authority.issue(&holder, DAY).expect("issued"));
+    for (store, expected) in [
+        (read(files.issue("x", "bad", Some(1))), "has ottla://node/1"),
+        (
+            read(files.issue("x", "bad", None)),
+            "ottla certificates issue --node 2",
+        ),
+        (
+            read(others.issue("x", "bad", Some(2))),
+            "does not lead to a CA in",
+        ),
+        (elsewhere.key_store().expose().to_owned(), "is not for 127.0.0.1"),
+        (
+            second.key.expose().to_owned() + &elsewhere.certificate,
+            "does not match the private key",
+        ),
+    ] {
+        fs::write(&keys, store).expect("written");
+        let message = rejection(own.renew());
+        for part in ["node.pem", "\"CN=bad\"", expected] {
+            assert!(message.contains(part), "{message}");
+        }
+        assert_eq!(own.certificate().subject, "CN=good");
+        assert_eq!(presented(&peer, &node.dialer()).await.subject, "CN=good");
+    }
+    files.issue("node", "renewed", Some(2));
+    assert!(matches!(own.renew(), Renewed::Yes));
+    assert_eq!(presented(&peer, &node.dialer()).await.subject, "CN=renewed");
+
+    fs::copy(others.path("ca"), files.path("ca")).expect("copied");
+    assert!(
+        rejection(own.renew()).contains("ca.pem"),
+        "it would not trust its own CA"
+    );
+    assert_eq!(presented(own, &node.dialer()).await.subject, "CN=renewed");
+}
+
+#[test]
+fn a_node_checks_its_identity_at_start() {
+    let files = Files::new();
+    for id in [None, Some(1)] {
+        let keys = files.issue("node", "node", id);
+        let message = files
+            .node(&keys, TlsStep::Require)
+            .expect_err("not node 2")
+            .to_string();
+        assert!(
+            message.contains("node.pem") && message.contains("ottla://node/2"),
+            "{message}"
+        );
+        let migrating = files
+            .node(&keys, TlsStep::Accept)
+            .expect("nobody requires it yet");
+        assert!(migrating.server().expect("TLS").validate().is_err());
+    }
+}
+
+#[test]
+fn a_listener_renews_only_to_a_certificate_that_is_valid_now() {
+    let (files, others) = (Files::new(), Files::new());
+    let keys = files.issue("server", "server", None);
+    let server = files.server(&keys, ClientAuth::Required);
+    let now = SystemTime::now();
+    files.issue("server", "server", None);
+    assert!(rejection(server.renew_at(now + 2 * DAY)).contains("expired on"));
+    assert!(rejection(server.renew_at(now - DAY)).contains("is not valid before"));
+    assert!(matches!(server.renew_at(now - DAY), Renewed::No), "reported once");
+    assert!(
+        matches!(server.renew_at(now), Renewed::Yes),
+        "it has become valid"
+    );
+
+    let good = fs::read(&keys).expect("readable");
+    fs::copy(others.issue("server", "server", None), &keys).expect("copied");
+    assert!(rejection(server.renew()).contains("does not lead to a CA"));
+    fs::write(&keys, good).expect("written");
+    fs::copy(others.path("ca"), files.path("ca")).expect("copied");
+    let expired = rejection(server.renew_at(now + 2 * DAY));
+    assert!(
+        expired.contains("ca.pem") && expired.contains("expired on"),
+        "{expired}"
+    );
+    assert!(
+        matches!(server.renew(), Renewed::Yes),
+        "clients may have another CA"
+    );
+}
+
+#[tokio::test]
+async fn a_key_store_may_begin_with_its_ca() {
+    let files = Files::new();
+    let keys = files.issue("server", "server", None);
+    let (ca, own) = (
+        files.authority.certificate(),
+        fs::read_to_string(&keys).expect("readable"),
+    );
+    fs::write(&keys, format!("{ca}{own}{ca}")).expect("written");
+    let server = files.server(&keys, ClientAuth::None);
+    shake(&server, &files.client(None)).await.expect("connected");
+}
+
+#[tokio::test]
+async fn a_rejected_client_certificate_is_named() {
+    let (files, others) = (Files::new(), Files::new());
+    let server = files.server(&files.issue("server", "server", None), ClientAuth::Required);
+    let client = files.client(Some(others.issue("client", "stranger", None)));
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let stream = TcpStream::connect(listener.local_addr().expect("bound"))
+        .await
+        .expect("connected");
+    let (accepted, _) = listener.accept().await.expect("a connection");
+    let (result, _) = tokio::join!(server.accept(accepted), client.connect("127.0.0.1", stream));
+    let message = result.expect_err("another CA").to_string();
+    assert!(
+        message.contains("CN=stranger") && message.contains("ca.pem"),
+        "{message}"
+    );
+}
+
+#[test]
+fn a_renewal_keeps_its_intermediate_certificate_and_its_usage() {
+    use rcgen::{
+        BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    };
+
+    let params = |name: &str, is_ca| {
+        let mut params = CertificateParams::new(["localhost".to_owned()]).expect("a name");
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = is_ca;
+        (params, KeyPair::generate().expect("a key"))
+    };
+    let ca = |name| params(name, IsCa::Ca(BasicConstraints::Unconstrained));
+    let ((root, root_key), (middle, middle_key)) = (ca("root"), ca("middle"));
+    let intermediate = middle
+        .signed_by(&middle_key, &Issuer::new(root, root_key))
+        .expect("signed")
+        .pem();
+    let issuer = Issuer::new(middle, middle_key);
+    let files = Files::new();
+    let keys = files.path("server");
+    let write = |usage, chain: &str| {
+        let (mut leaf, key) = params("server", IsCa::NoCa);
+        leaf.extended_key_usages = vec![usage];
+        let certificate = leaf.signed_by(&key, &issuer).expect("signed").pem();
+        fs::write(&keys, key.serialize_pem() + &certificate + chain).expect("written");
+    };
+    write(ExtendedKeyUsagePurpose::ServerAuth, &intermediate);
+    let server = files.server(&keys, ClientAuth::None);
+    write(ExtendedKeyUsagePurpose::ServerAuth, "");
+    assert!(rejection(server.renew()).contains("CN=middle"));
+    write(ExtendedKeyUsagePurpose::ClientAuth, &intermediate);
+    assert!(rejection(server.renew()).contains("serverAuth"));
+    write(ExtendedKeyUsagePurpose::ServerAuth, &intermediate);
+    assert!(matches!(server.renew(), Renewed::Yes));
 }

@@ -20,6 +20,7 @@ use crate::internal_server::NodeService;
 use crate::listener::{
     self, Audience, ConnectionGate, Http2Windows, KafkaService, Peer, Services, SniffedStream, Tls,
 };
+use crate::login;
 
 /// Serves ports until it is dropped; the ports stay bound for whoever serves them next.
 #[derive(Debug)]
@@ -53,8 +54,15 @@ impl EarlyPorts {
         port: TcpListener,
         tls: Tls,
         console: Router,
+        has_sasl: bool,
     ) -> std::io::Result<TcpListener> {
-        self.serve(port, tls, Audience::Clients, Routes::default(), console)
+        let web = self.pages(Routes::default()).merge(console);
+        let web = if has_sasl {
+            login::before_logins_work(web)
+        } else {
+            web
+        };
+        self.serve(port, tls, Audience::Clients, web)
     }
 
     /// Serves the internal port for now: pages, and who this node is. Gives the port back.
@@ -66,7 +74,15 @@ impl EarlyPorts {
     ) -> std::io::Result<TcpListener> {
         let nobody = ControllerLocator::new(Arc::clone(&self.identity), Vec::new());
         let node = NodeService::server(Arc::clone(&self.identity), nobody, None);
-        self.serve(port, tls, audience, Routes::new(node), Router::new())
+        self.serve(port, tls, audience, self.pages(Routes::new(node)))
+    }
+
+    fn pages(&self, grpc: Routes) -> Router {
+        let opening = || Readiness {
+            ready: false,
+            detail: String::from("opening the log directories"),
+        };
+        http::router(self.metrics.clone(), Arc::new(opening), grpc)
     }
 
     /// Accepts by a second handle to the port's socket, so that the port stays bound when it ends.
@@ -75,19 +91,14 @@ impl EarlyPorts {
         port: TcpListener,
         tls: Tls,
         audience: Audience,
-        grpc: Routes,
-        more: Router,
+        web: Router,
     ) -> std::io::Result<TcpListener> {
         let socket = port.into_std()?;
         let second = TcpListener::from_std(socket.try_clone()?)?;
-        let opening = || Readiness {
-            ready: false,
-            detail: String::from("opening the log directories"),
-        };
         let services = Services {
             tls,
             audience,
-            web: http::router(self.metrics.clone(), Arc::new(opening), grpc).merge(more),
+            web,
             windows: Http2Windows::CLIENTS,
             kafka: Some(Arc::new(NotYet)),
         };
@@ -113,6 +124,7 @@ mod tests {
     use protocol::grpc::v1::ProbeRequest;
     use protocol::grpc::v1::node_client::NodeClient;
     use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tonic::Code;
     use tonic::transport::Endpoint;
 
@@ -142,11 +154,19 @@ mod tests {
             .serve_internal(port().await.unwrap(), Tls::Never, Audience::Nodes)
             .unwrap();
         let client = early
-            .serve_client(port().await.unwrap(), Tls::Never, Router::new())
+            .serve_client(port().await.unwrap(), Tls::Never, Router::new(), true)
             .unwrap();
         let (internal_at, client_at) = (internal.local_addr().unwrap(), client.local_addr().unwrap());
         assert_eq!(probe(internal_at).await, Ok(incarnation));
         assert_eq!(probe(client_at).await, Err(Code::Unimplemented));
+        let mut scraper = tokio::net::TcpStream::connect(client_at).await.unwrap();
+        scraper.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
+        let mut response = String::new();
+        scraper.read_to_string(&mut response).await.unwrap();
+        assert!(
+            response.starts_with("HTTP/1.0 503"),
+            "no login can be checked yet: {response}"
+        );
         drop(early);
         // Still bound: connecting succeeds, into the backlog at least.
         assert!(tokio::net::TcpStream::connect(internal_at).await.is_ok());

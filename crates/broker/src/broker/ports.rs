@@ -77,7 +77,8 @@ impl BoundPorts {
                 "ports are bound in the order of the listeners"
             );
             let console = consoles.router(listener, consoles::not_yet());
-            let socket = early.serve_client(port.socket, port.tls.clone(), console)?;
+            let socket =
+                early.serve_client(port.socket, port.tls.clone(), console, listener.sasl.is_some())?;
             clients.push((name, BoundPort { socket, ..port }));
         }
         Ok(Self { clients, ..self })

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use replication::streams::{LeaderService, replication_server};
+use security::Principal;
 use security::acl::Operation;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -27,7 +28,7 @@ use crate::http::{self, MetricNamesPolicy, MetricsPage};
 use crate::identity::NodeIdentity;
 use crate::internal_server::NodeService;
 use crate::listener::{self, Audience, ConnectionGate, Http2Windows, Services, Tls, keep_certificate};
-use crate::login::{self, Verifier};
+use crate::login::{self, StaleGuard, Verifier};
 use crate::peers::{self, RelayService};
 use crate::service::{Caller, INTERNAL_PORT, Service};
 use crate::session::SessionStatus;
@@ -76,7 +77,11 @@ impl Serving {
         let (context, listener) = (Arc::clone(&self.context), Arc::from(listener));
         MetricNamesPolicy(Arc::new(move |request| {
             let service = Service::new(Arc::clone(&context), Caller::over_grpc(request, &listener));
-            context.config.metric_names_public || service.view().may_with_cluster(Operation::Describe)
+            let principal = request.extensions().get::<Principal>().cloned();
+            let current =
+                StaleGuard::new(&context, None).check(&principal.unwrap_or_else(Principal::anonymous));
+            context.config.metric_names_public
+                || (current.is_ok() && service.view().may_with_cluster(Operation::Describe))
         }))
     }
 
@@ -155,6 +160,7 @@ impl Serving {
             let verifier = self.verifier(&name)?;
             let console = consoles.router(listener, public.clone());
             let web = self.web(&name, public).merge(console);
+            let web = StaleGuard::new(context, verifier.as_deref()).protect(web);
             let kafka = KafkaPort {
                 listener: Arc::from(name.as_str()),
                 context: Arc::clone(context),
@@ -164,7 +170,7 @@ impl Serving {
             };
             if let Tls::Always(tls) = &port.tls {
                 let name = Arc::from(name.as_str());
-                tokio::spawn(keep_certificate(name, Arc::clone(tls) as _, stop.clone()));
+                tokio::spawn(keep_certificate(name, Arc::clone(tls), stop.clone()));
             }
             let services = Services {
                 tls: port.tls,

@@ -33,7 +33,7 @@ use crate::client_quotas::{ClientQuotas, Used};
 use crate::complaints::Complaints;
 use crate::context::BrokerContext;
 use crate::listener::SniffedStream;
-use crate::login::Verifier;
+use crate::login::{StaleGuard, StaleMetadata, Verifier};
 use crate::metric_names;
 use crate::service::{Caller, ClientConnection, Hasty, Identity, Service};
 
@@ -78,6 +78,8 @@ enum Ended {
     Login(#[from] NotLoggedIn),
     #[error("the client did not log in again in time")]
     Expired,
+    #[error(transparent)]
+    Stale(#[from] StaleMetadata),
 }
 
 impl From<std::io::Error> for Ended {
@@ -121,10 +123,13 @@ async fn run(
     stop: CancellationToken,
 ) -> Result<(), Ended> {
     let idle = broker.config.connections.idle;
+    let stale = StaleGuard::new(&broker, info.verifier.as_deref());
+    stale.check_login()?;
+    let mut principal = info.principal;
     let mut client = Arc::new(ClientConnection {
         listener: Arc::clone(&info.listener),
         address: info.peer,
-        identity: Identity::Client(info.principal),
+        identity: Identity::Client(principal.clone()),
     });
     let transfer = stream
         .plain_socket()
@@ -140,10 +145,11 @@ async fn run(
         let nobody = Arc::clone(&client);
         let versions = |checked| answer(&broker, &nobody, checked);
         let login = entrance.log_in(None, &mut frames, versions);
-        let Some(principal) = stop.run_until_cancelled(login).await.transpose()? else {
+        let Some(logged_in) = stop.run_until_cancelled(login).await.transpose()? else {
             return Ok(());
         };
-        Arc::make_mut(&mut client).identity = Identity::Client(principal);
+        principal = logged_in;
+        Arc::make_mut(&mut client).identity = Identity::Client(principal.clone());
     }
     let refused_batches = Arc::default();
     // Only the oldest is waited for: the appends of the others go on by themselves, and their answers are made in order.
@@ -171,6 +177,7 @@ async fn run(
             }
         };
         if let Some(next) = held.take_if(may_start) {
+            stale.check(&principal)?;
             let again = entrance.as_mut();
             let again = again.and_then(|entrance| entrance.begins_again(&next).then_some(entrance));
             match (next, again) {
@@ -201,6 +208,10 @@ async fn run(
                 in_flight.pop_front();
                 bytes_in_flight -= bytes;
                 let Served { answer, wait } = served?;
+                if !only_produce {
+                    // A long poll may have begun before the metadata became stale.
+                    stale.check(&principal)?;
+                }
                 if !wait.is_zero() {
                     muted_until = muted_until.max(Some(Instant::now() + wait));
                 }

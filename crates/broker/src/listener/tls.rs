@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
-use transport::{Certificate, Credentials, NodeTls, Renewed, ServerTls};
+use transport::{Certificate, NodeTls, Renewed, ServerTls};
 
 use super::audience::Audience;
 use super::peer::Peer;
@@ -55,7 +55,7 @@ pub(super) async fn accept(
     stream: Rewound<TcpStream>,
     address: SocketAddr,
 ) -> io::Result<(Connection, Peer)> {
-    let stream = tls.acceptor().accept(stream).await?;
+    let stream = tls.accept(stream).await?;
     let shown = stream.get_ref().1.peer_certificates();
     let certificate = match shown.and_then(|chain| chain.first()) {
         Some(first) => Some(Certificate::read(first).map_err(io::Error::other)?),
@@ -79,8 +79,9 @@ pub(super) async fn accept(
 }
 
 /// Reads a listener's certificate again when its files change, and shows how long it is good for, until `stop`.
-pub async fn keep_certificate(listener: Arc<str>, tls: Arc<dyn Credentials>, stop: CancellationToken) {
+pub async fn keep_certificate(listener: Arc<str>, tls: Arc<ServerTls>, stop: CancellationToken) {
     let mut told = 0;
+    let mut reported = None;
     loop {
         let read = Arc::clone(&tls);
         match tokio::task::spawn_blocking(move || read.renew()).await {
@@ -97,10 +98,21 @@ pub async fn keep_certificate(listener: Arc<str>, tls: Arc<dyn Credentials>, sto
         let left = tls.certificate().not_after - now;
         metrics::gauge!(metric_names::CERTIFICATE_EXPIRY, "listener" => listener.to_string())
             .set(left as f64);
-        if left < EXPIRES_SOON && now - told >= TELL_EVERY {
-            told = now;
-            warn!(%listener, seconds = left, "the certificate expires soon, or has: renew its file");
+        let problem = tls.validate().err().map(|problem| problem.to_string());
+        let is_due = now - told >= TELL_EVERY;
+        match &problem {
+            Some(why) if is_due || problem != reported => {
+                told = now;
+                error!(%listener, %why, "peers will reject the certificate in use");
+            }
+            None if is_due && left < EXPIRES_SOON => {
+                told = now;
+                let (file, subject) = (tls.key_store(), tls.certificate().subject);
+                warn!(%listener, file, subject, seconds = left, "the certificate expires soon: replace it with a renewed one");
+            }
+            _ => {}
         }
+        reported = problem;
         tokio::select! {
             () = stop.cancelled() => return,
             () = sleep(RENEW_EVERY) => {}

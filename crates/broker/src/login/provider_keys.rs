@@ -1,19 +1,24 @@
-//! The public keys of the identity provider whose tokens are taken: read when they are needed, and again when they may
-//! have changed.
+//! The public keys of the identity provider. A background task refreshes them, so only a token with an unknown key waits for
+//! the provider.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use security::sasl::{InvalidKeys, KeySet, OAuthBearerSettings};
-use tokio::sync::Mutex;
-use tokio::time::Instant;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 
 use super::https::{self, FetchError, HttpsUrl};
 
 /// Tokens that name an unknown key have the keys read again, but not more often than this: anybody can make such tokens.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
+/// The shortest time between two refreshes.
+const MIN_REFRESH: Duration = Duration::from_secs(1);
+/// The longest time until a failed refresh is retried.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// The largest key set: providers' have a few keys.
 const MOST_BYTES: usize = 1 << 20;
 
@@ -41,15 +46,13 @@ enum NoKeys {
 /// The keys, from where they are published.
 #[derive(Debug)]
 pub(super) struct ProviderKeys {
-    source: Source,
-    /// As configured, for messages.
-    url: String,
-    refresh: Duration,
-    /// Whoever finds old keys reads new ones, and the others wait for that.
-    read: Mutex<Read>,
+    read: watch::Receiver<Read>,
+    /// Asks the task for a read.
+    wanted: Arc<Notify>,
+    _task: AbortOnDropHandle<()>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Source {
     File(PathBuf),
     Https(HttpsUrl),
@@ -58,10 +61,14 @@ enum Source {
 #[derive(Debug)]
 struct Read {
     keys: Arc<KeySet>,
-    /// When they were read last.
-    fresh: Option<Instant>,
-    /// When that was tried last.
+    /// When the last attempt ended.
     tried: Option<Instant>,
+}
+
+impl Read {
+    fn is_recent(&self) -> bool {
+        self.tried.is_some_and(|at| at.elapsed() < AGAIN_AFTER)
+    }
 }
 
 impl ProviderKeys {
@@ -79,70 +86,88 @@ impl ProviderKeys {
             let source = HttpsUrl::parse(&url).ok_or(NoKeys::Url)?;
             Ok((Source::Https(source), KeySet::default(), None))
         };
-        let (source, keys, fresh) = begin().map_err(|why| KeysMissing {
+        let (source, keys, tried) = begin().map_err(|why| KeysMissing {
             url: url.clone(),
             why,
         })?;
-        let read = Read {
-            keys: Arc::new(keys),
-            fresh,
-            tried: fresh,
+        let fetch = move || {
+            let source = source.clone();
+            async move {
+                match source {
+                    Source::File(path) => read_file(&path),
+                    Source::Https(url) => {
+                        let json = https::get(&url, https::machine_roots(), MOST_BYTES).await?;
+                        Ok(KeySet::read(&json)?)
+                    }
+                }
+            }
         };
-        Ok(Self {
-            source,
-            url,
-            refresh: settings.jwks_refresh,
-            read: Mutex::new(read),
-        })
+        let keys = Arc::new(keys);
+        Ok(Self::spawn(Read { keys, tried }, settings, fetch))
     }
 
-    /// The keys, not older than `sasl.oauthbearer.jwks.endpoint.refresh.ms` where the provider can be reached.
-    pub(super) async fn current(&self) -> Arc<KeySet> {
-        let mut read = self.read.lock().await;
-        if read.fresh.is_none_or(|at| at.elapsed() >= self.refresh) {
-            self.read_again(&mut read).await;
+    fn spawn<F>(first: Read, settings: &OAuthBearerSettings, fetch: impl Fn() -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = Result<KeySet, NoKeys>> + Send + 'static,
+    {
+        let (sender, read) = watch::channel(first);
+        let wanted = Arc::new(Notify::new());
+        let task = tokio::spawn(refresh(sender, Arc::clone(&wanted), settings.clone(), fetch));
+        Self {
+            read,
+            wanted,
+            _task: AbortOnDropHandle::new(task),
         }
-        Arc::clone(&read.keys)
     }
 
-    /// The keys as they are at the moment, or were a moment ago.
+    /// The keys that were read last.
+    pub(super) fn current(&self) -> Arc<KeySet> {
+        Arc::clone(&self.read.borrow().keys)
+    }
+
+    /// The keys after another read, unless the last one was a moment ago.
     pub(super) async fn newest(&self) -> Arc<KeySet> {
-        let mut read = self.read.lock().await;
-        self.read_again(&mut read).await;
-        Arc::clone(&read.keys)
-    }
-
-    async fn read_again(&self, read: &mut Read) {
-        if read.tried.is_some_and(|at| at.elapsed() < AGAIN_AFTER) {
-            return;
+        let mut read = self.read.clone();
+        let is_recent = read.borrow_and_update().is_recent();
+        if !is_recent {
+            self.wanted.notify_one();
+            // The task lives as long as `self`.
+            let _ = read.changed().await;
         }
-        let found = match &self.source {
-            Source::File(path) => read_file(path),
-            Source::Https(url) => match https::get(url, https::machine_roots(), MOST_BYTES).await {
-                Ok(json) => KeySet::read(&json).map_err(NoKeys::from),
-                Err(error) => Err(error.into()),
-            },
-        };
-        let now = Instant::now();
-        read.tried = Some(now);
-        match found {
+        self.current()
+    }
+}
+
+/// Reads the keys when a login asks for it, and periodically after the first time.
+async fn refresh<F: Future<Output = Result<KeySet, NoKeys>>>(
+    read: watch::Sender<Read>,
+    wanted: Arc<Notify>,
+    settings: OAuthBearerSettings,
+    fetch: impl Fn() -> F,
+) {
+    let (url, period) = (settings.jwks_url, settings.jwks_refresh.max(MIN_REFRESH));
+    let mut pause = period;
+    loop {
+        let due = read.borrow().tried.and_then(|at| at.checked_add(pause));
+        tokio::select! {
+            () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+            // A request that arrived during the last read was served by it.
+            () = wanted.notified() => if read.borrow().is_recent() { continue },
+        }
+        let keys = match fetch().await {
             Ok(keys) => {
-                info!(
-                    url = self.url,
-                    keys = keys.len(),
-                    "read the keys of the identity provider"
-                );
-                read.keys = Arc::new(keys);
-                read.fresh = Some(now);
+                info!(url, keys = keys.len(), "read the keys of the identity provider");
+                pause = period;
+                Arc::new(keys)
             }
             Err(error) => {
-                warn!(
-                    url = self.url,
-                    %error,
-                    "the keys of the identity provider cannot be read; those that were read before count on"
-                );
+                warn!(url, %error, "the keys of the identity provider cannot be read; the previous keys stay in use");
+                pause = period.clamp(AGAIN_AFTER, RETRY_AFTER);
+                Arc::clone(&read.borrow().keys)
             }
-        }
+        };
+        let tried = Some(Instant::now());
+        read.send_replace(Read { keys, tried });
     }
 }
 
@@ -173,18 +198,35 @@ mod tests {
         let url = format!("file://{}", file.path().display());
         std::fs::write(&file, KEYS).expect("written");
         let keys = ProviderKeys::new(&settings(&url)).expect("a key");
-        assert_eq!(keys.current().await.len(), 1);
+        assert_eq!(keys.current().len(), 1);
 
         let two = KEYS.replace("]}", &format!(",{}", &KEYS[10..]));
         std::fs::write(&file, two).expect("written");
         assert_eq!(keys.newest().await.len(), 1, "they were read a moment ago");
         tokio::time::advance(AGAIN_AFTER).await;
-        assert_eq!(keys.current().await.len(), 1, "they are not old");
+        assert_eq!(keys.current().len(), 1, "they are not old");
         assert_eq!(keys.newest().await.len(), 2);
 
         std::fs::write(&file, "{}").expect("written");
         tokio::time::advance(Duration::from_secs(3600)).await;
-        assert_eq!(keys.current().await.len(), 2, "what was good stays");
+        assert_eq!(keys.newest().await.len(), 2, "what was good stays");
+
+        std::fs::write(&file, KEYS).expect("written");
+        tokio::time::sleep(2 * RETRY_AFTER).await;
+        assert_eq!(keys.current().len(), 1, "a withdrawn key goes without any login");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_provider_delays_only_unknown_keys() {
+        let first = Read {
+            keys: Arc::new(KeySet::read(KEYS.as_bytes()).expect("a key")),
+            tried: Some(Instant::now()),
+        };
+        let keys = ProviderKeys::spawn(first, &settings("https://provider/keys"), std::future::pending);
+        let day = Duration::from_secs(86_400);
+        tokio::time::sleep(day).await;
+        assert!(tokio::time::timeout(day, keys.newest()).await.is_err());
+        assert_eq!(keys.current().len(), 1);
     }
 
     #[test]

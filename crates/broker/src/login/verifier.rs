@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use rand::RngExt;
 use rand::distr::Alphanumeric;
@@ -96,20 +96,33 @@ impl Verifier {
         let (Some(keys), Some(settings)) = (&self.keys, &self.settings.oauth) else {
             return Err(TokenError::UnknownKey(None));
         };
-        let now = SystemTime::now()
-            .duration_since(SystemTime::UNIX_EPOCH)
-            .unwrap_or_default();
-        let judge = |keys: &security::sasl::KeySet| verify_token(token.expose(), keys, settings, now);
-        match judge(&*keys.current().await) {
+        match verify_token(token.expose(), &keys.current(), settings, since_epoch()) {
             // The provider may have begun to sign with another key.
-            Err(TokenError::UnknownKey(_)) => judge(&*keys.newest().await),
-            judged => judged,
+            Err(TokenError::UnknownKey(_)) => {
+                let keys = keys.newest().await;
+                verify_token(token.expose(), &keys, settings, since_epoch())
+            }
+            verified => verified,
         }
+    }
+
+    /// Whether a token that was accepted before still is. Does not wait for the provider.
+    pub(super) fn is_token_still_valid(&self, token: &Secret) -> bool {
+        let both = self.keys.as_ref().zip(self.settings.oauth.as_ref());
+        both.is_some_and(|(keys, settings)| {
+            verify_token(token.expose(), &keys.current(), settings, since_epoch()).is_ok()
+        })
     }
 }
 
+fn since_epoch() -> Duration {
+    SystemTime::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default()
+}
+
 /// A text that was never used before.
-fn nonce() -> String {
+pub(super) fn nonce() -> String {
     let letters = rand::rng().sample_iter(Alphanumeric);
     letters.take(NONCE).map(char::from).collect()
 }

@@ -425,6 +425,8 @@ impl Client {
         // Every heartbeat is answered, so silence means that the controller, or the way to it, is gone.
         let silence = (self.timings.timeout / 2).max(self.timings.heartbeat * 2);
         let mut heard = Instant::now();
+        // After a pause of this process, responses that have waited in the socket do not confirm the image.
+        let mut confirms_from = heard;
         // Who votes, until it is known whose quorum says so.
         let mut voters: Option<Vec<QuorumVoter>> = None;
         let mut sizes = SizeNews::default();
@@ -444,6 +446,9 @@ impl Client {
                     return (end, conversation.epoch().is_some());
                 }
                 message = inbound.message() => {
+                    if heard.elapsed() > self.timings.timeout {
+                        confirms_from = Instant::now() + self.timings.heartbeat;
+                    }
                     heard = Instant::now();
                     let step = match message {
                         Ok(Some(message)) => conversation.on_message(message),
@@ -490,6 +495,11 @@ impl Client {
                         Ok(Step::State(state)) => {
                             if !state.fenced {
                                 self.images.note_contact(self.timings);
+                            }
+                            // After a gap, the broker must first apply what it has missed.
+                            let is_current = state.caught_up || !(state.fenced || self.images.is_stale());
+                            if is_current && heard >= confirms_from {
+                                self.images.confirm(self.timings.timeout);
                             }
                             note_state(&self.standing, &state);
                             false

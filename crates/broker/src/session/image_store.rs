@@ -3,6 +3,7 @@
 mod contact;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use metadata::ClusterImage;
@@ -23,6 +24,8 @@ pub struct ImageStore {
     published: Arc<watch::Sender<Arc<ClusterImage>>>,
     received: Arc<watch::Sender<Arc<ClusterImage>>>,
     contact: Arc<ArcSwapOption<Contact>>,
+    /// When the image becomes stale; `None` until a controller has confirmed one.
+    stale_at: Arc<ArcSwapOption<Instant>>,
 }
 
 /// The image did not reach the offset in time.
@@ -50,6 +53,7 @@ impl ImageStore {
             published: Arc::new(watch::Sender::new(Arc::clone(&image))),
             received: Arc::new(watch::Sender::new(image)),
             contact: Arc::default(),
+            stale_at: Arc::default(),
         }
     }
 
@@ -114,6 +118,31 @@ impl ImageStore {
         self.contact.store(Some(Arc::new(renewed)));
     }
 
+    /// Notes that a controller is keeping the image up to date. It becomes stale unless that is confirmed within `timeout`.
+    pub(crate) fn confirm(&self, timeout: Duration) {
+        self.stale_at.store(Some(Arc::new(Instant::now() + timeout)));
+    }
+
+    /// Whether changes may have been committed for longer than the session timeout without reaching this broker.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.fresh_until().is_none()
+    }
+
+    /// Waits until the image [is stale](Self::is_stale).
+    pub(crate) async fn until_stale(&self) {
+        while let Some(deadline) = self.fresh_until() {
+            tokio::time::sleep_until(deadline).await;
+        }
+    }
+
+    fn fresh_until(&self) -> Option<Instant> {
+        self.stale_at
+            .load()
+            .as_deref()
+            .copied()
+            .filter(|at| Instant::now() < *at)
+    }
+
     /// Notes an image that waits for the applier.
     pub(crate) fn receive(&self, image: &Arc<ClusterImage>) {
         self.received.send_if_modified(|received| {
@@ -135,8 +164,6 @@ impl ImageStore {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn image_at(offset: i64) -> Arc<ClusterImage> {

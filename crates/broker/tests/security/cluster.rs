@@ -43,18 +43,27 @@ pub(crate) struct Cluster {
     pub(crate) secured: SocketAddr,
     _broker: Broker,
     /// Without its session the broker is not registered, and so not ready.
-    _session: SessionPeer,
+    pub(crate) session: SessionPeer,
     _controller: FakeController,
     _dir: TempDir,
 }
 
 impl Cluster {
     pub(crate) async fn start(sasl: SaslSettings, known: Vec<MetadataRecord>) -> Self {
+        Self::start_with(sasl, known, |_| {}).await
+    }
+
+    pub(crate) async fn start_with(
+        sasl: SaslSettings,
+        known: Vec<MetadataRecord>,
+        adjust: impl FnOnce(&mut BrokerConfig),
+    ) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let mut controller = FakeController::start(101).await;
         controller.say_active(Some(controller.active_in(1)));
         let mut config = whole_broker::config(&controller, dir.path());
         add_listener(&mut config, sasl);
+        adjust(&mut config);
         let broker = Broker::start(config, IncarnationId::random(), recorder().handle());
         let broker = broker.await.expect("it starts");
         let mut session = controller.next_session().await;
@@ -74,7 +83,7 @@ impl Cluster {
             open,
             secured,
             _broker: broker,
-            _session: session,
+            session,
             _controller: controller,
             _dir: dir,
         }

@@ -5,6 +5,7 @@ mod cluster;
 #[path = "../fake_controller/mod.rs"]
 mod fake_controller;
 mod logins;
+mod lost_access;
 mod quotas;
 #[path = "../whole_broker/mod.rs"]
 mod whole_broker;

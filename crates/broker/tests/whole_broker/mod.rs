@@ -15,12 +15,15 @@ use protocol::grpc::v1::{
     BrokerState, CommittedEntries, CommittedEntry, InternalHello, MetadataEntry, MetadataRecord,
     RegisterBrokerRecord, Registered,
 };
-use protocol::{BrokerId, ClaimId, LOWEST_INTERNAL_VERSION};
+use protocol::{BrokerId, LOWEST_INTERNAL_VERSION};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::fake_controller::{FakeController, SOON, SessionPeer};
+
+/// The claim id of the metadata entries.
+pub(crate) const CLAIM: [u8; 16] = [7; 16];
 
 /// One listener without a login, which every test may add to.
 pub(crate) fn config(controller: &FakeController, dir: &Path) -> BrokerConfig {
@@ -90,10 +93,9 @@ pub(crate) fn hello() -> InternalHello {
 /// that the broker serves.
 pub(crate) async fn bring_up(session: &mut SessionPeer, known: Vec<MetadataRecord>) {
     let register = session.register.clone();
-    let claim: Vec<u8> = ClaimId::random().to_vec();
     let entry = |makes_claim, records| MetadataEntry {
         format_version: 1,
-        claim_id: claim.clone().into(),
+        claim_id: CLAIM.to_vec().into(),
         makes_claim,
         records,
         ..MetadataEntry::default()

@@ -100,7 +100,10 @@ impl NodeConfig {
             None
         };
         let internal = internal_listeners(&reader, roles, &listeners, &controller_names);
-        let node_tls = node_tls(&reader, &internal, &protocols)?;
+        let advertised = controller.iter().map(|controller| &controller.advertised);
+        let advertised = advertised.chain(broker.iter().map(|broker| &broker.internal_advertised));
+        let hosts = advertised.map(|address| address.host.clone()).collect();
+        let node_tls = node_tls(&reader, &internal, &protocols, node_id, hosts)?;
         Ok(Self {
             node_id,
             voters,

@@ -60,6 +60,8 @@ pub(super) fn node_tls(
     reader: &Reader<'_>,
     listeners: &[String],
     protocols: &ProtocolMap,
+    node_id: protocol::BrokerId,
+    hosts: Vec<String>,
 ) -> anyhow::Result<Option<NodeTlsSettings>> {
     let step = "ottla.internal.tls";
     let otherwise = reader.or_default("security.inter.broker.protocol")?;
@@ -96,6 +98,8 @@ pub(super) fn node_tls(
     };
     Ok(Some(NodeTlsSettings {
         tls,
+        node_id: node_id.get(),
+        hosts,
         step: match reader.or_default(step)?.trim() {
             "accept" => TlsStep::Accept,
             "dial" => TlsStep::Dial,

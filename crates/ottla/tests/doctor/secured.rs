@@ -155,13 +155,6 @@ fn logins_and_rights() {
             "unchecked: broker 1: it needs the ACL DESCRIBE on the cluster",
         ],
     );
-    expect(
-        &mut doctor_with(&cluster, port, &login("SCRAM-SHA-256", "admin")),
-        &[
-            "login: Broker 1 sends clients to …: the port takes PLAIN; you asked for SCRAM-SHA-256.",
-            open_internal_port,
-        ],
-    );
     expect_turned_away(
         &cluster,
         &[
@@ -170,6 +163,12 @@ fn logins_and_rights() {
                 "",
                 "protocol",
                 "the port speaks SASL_PLAINTEXT; you asked for PLAINTEXT",
+            ),
+            (
+                port,
+                &login("SCRAM-SHA-256", "admin"),
+                "login",
+                "the port takes PLAIN; you asked for SCRAM-SHA-256",
             ),
             (port, &login("PLAIN", "nobody"), "login", "the login is refused"),
         ],

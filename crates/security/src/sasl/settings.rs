@@ -122,6 +122,12 @@ impl SaslSettings {
         }
     }
 
+    /// Whether some logins are checked against the users in the cluster's metadata.
+    pub fn uses_cluster_users(&self) -> bool {
+        let plain = self.mechanisms.contains(&Mechanism::Plain) && self.plain_users.is_none();
+        plain || self.scram_mechanisms().next().is_some()
+    }
+
     fn scram_mechanisms(&self) -> impl Iterator<Item = ScramMechanism> {
         self.mechanisms.iter().filter_map(|mechanism| match mechanism {
             Mechanism::Scram(scram) => Some(*scram),

@@ -3,6 +3,7 @@
 mod client;
 mod credential;
 mod decoy;
+pub mod http;
 mod keys;
 mod lookup;
 mod message;

@@ -96,6 +96,10 @@ pub struct NodeTlsSettings {
     pub tls: TlsSettings,
     /// How far the cluster is on its way to TLS.
     pub step: TlsStep,
+    /// `node.id`, which the certificate must name.
+    pub node_id: i32,
+    /// The hosts that the node advertises to other nodes.
+    pub hosts: Vec<String>,
 }
 
 /// How far a cluster is on its way from plain connections to TLS (`ottla.internal.tls`). Each step is a rolling restart, so

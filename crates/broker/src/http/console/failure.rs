@@ -11,7 +11,7 @@ use crate::service::MissingRight;
 
 /// A failed call, as `{"error":{…}}` has it.
 #[derive(Debug, Serialize)]
-pub(super) struct Failure {
+pub(crate) struct Failure {
     #[serde(skip)]
     code: Code,
     /// The name that `google.rpc.Code` has for it.
@@ -42,7 +42,7 @@ impl Failure {
     }
 
     /// A call that a service has refused.
-    pub(super) fn of(status: &Status) -> Self {
+    pub(crate) fn of(status: &Status) -> Self {
         let kafka_error = kafka_error_of(status);
         Self {
             code: status.code(),
@@ -63,7 +63,7 @@ impl Failure {
     }
 
     /// One line of JSON, without its end.
-    pub(super) fn line(&self) -> Vec<u8> {
+    pub(crate) fn line(&self) -> Vec<u8> {
         serde_json::to_vec(&Answer { error: self }).expect("its keys are text")
     }
 }

@@ -22,6 +22,7 @@ use tonic::service::Routes;
 
 pub(crate) use call::JsonCalls;
 pub(crate) use door::{Names, is_own_origin, split_authority};
+pub(crate) use failure::Failure;
 pub use rights::{ConsoleAccess, ConsoleSettings};
 pub(crate) use rights::{ConsoleRights, Judged};
 pub(crate) use session::{About, Login};

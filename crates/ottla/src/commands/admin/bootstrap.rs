@@ -7,6 +7,7 @@ use protocol::grpc::v1::admin_client::AdminClient;
 use tonic::{Code, Response, Status};
 use transport::{ConnectFailure, Dialer};
 
+use super::login::{AuthenticatedChannel, is_unsupported};
 use super::{Admin, ClientConfig};
 use crate::config::parse_address;
 
@@ -64,7 +65,8 @@ pub(super) async fn connect(config: &ClientConfig, address: &str) -> Result<Admi
         .check(address, tokio::time::Instant::now() + CONNECT_TIMEOUT)
         .await?;
     let endpoint = Dialer::endpoint(address).map_err(|error| ConnectFailure::Other(error.to_string()))?;
-    let client = AdminClient::with_interceptor(config.dialer.connect_lazy(&endpoint), config.login.clone());
+    let channel = AuthenticatedChannel::new(config.dialer.connect_lazy(&endpoint), config.login.clone());
+    let client = AdminClient::new(channel);
     Ok(client.max_decoding_message_size(LARGEST_ANSWER))
 }
 
@@ -75,6 +77,9 @@ pub(super) enum CallError {
     Unimplemented,
     #[error("the login is missing or wrong")]
     Unauthenticated,
+    /// The broker does not offer the SASL mechanism of the client.
+    #[error("{0}")]
+    Mechanism(String),
     #[error("it needs the ACL DESCRIBE on the cluster")]
     Denied,
     #[error("there is no answer")]
@@ -92,6 +97,7 @@ pub(super) async fn call<T>(
     answer
         .map(Response::into_inner)
         .map_err(|status| match status.code() {
+            _ if is_unsupported(&status) => CallError::Mechanism(status.message().to_owned()),
             Code::Unimplemented => CallError::Unimplemented,
             Code::Unauthenticated => CallError::Unauthenticated,
             Code::PermissionDenied => CallError::Denied,

@@ -2,8 +2,7 @@
 
 use std::{collections::HashMap, fs, path::Path, sync::Arc};
 
-use anyhow::{Context, bail, ensure};
-use base64::{Engine, engine::general_purpose::STANDARD};
+use anyhow::{Context, bail};
 use broker::config::SecurityProtocol;
 use security::{
     Secret,
@@ -11,12 +10,9 @@ use security::{
     sasl::Mechanism,
     tls::{KeyStore, TrustStore},
 };
-use tonic::{
-    Request, Status,
-    metadata::{Ascii, MetadataValue},
-    service::Interceptor,
-};
 use transport::{ClientTls, Dialer};
+
+use super::login::{ALLOW_CLEARTEXT, Fallback, Login, ScramLogin, authorization, basic};
 
 /// What a connection needs besides an address.
 #[derive(Clone, Debug, Default)]
@@ -39,30 +35,6 @@ impl Default for ClientSecurity {
             protocol: SecurityProtocol::Plaintext,
             mechanism: None,
         }
-    }
-}
-
-/// Says in each request who asks.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Login(Option<MetadataValue<Ascii>>);
-
-impl Interceptor for Login {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(authorization) = &self.0 {
-            request
-                .metadata_mut()
-                .insert("authorization", authorization.clone());
-        }
-        Ok(request)
-    }
-}
-
-impl Login {
-    fn new(scheme: &str, proof: &str) -> anyhow::Result<Self> {
-        let value = format!("{scheme} {proof}").parse::<MetadataValue<Ascii>>();
-        let mut value = value.ok().context("the login cannot stand in a header")?;
-        value.set_sensitive(true);
-        Ok(Self(Some(value)))
     }
 }
 
@@ -91,7 +63,7 @@ impl ClientConfig {
                 Dialer::plain()
             },
             login: if protocol.has_sasl() {
-                login(properties)?
+                login(properties, protocol)?
             } else {
                 Login::default()
             },
@@ -116,11 +88,22 @@ fn tls(properties: &HashMap<String, String>) -> anyhow::Result<Dialer> {
     Ok(Dialer::tls(Arc::new(ClientTls::new(keys, trust)?)))
 }
 
-fn login(properties: &HashMap<String, String>) -> anyhow::Result<Login> {
+fn fallback(properties: &HashMap<String, String>, protocol: SecurityProtocol) -> anyhow::Result<Fallback> {
+    let allowed = properties
+        .get(ALLOW_CLEARTEXT)
+        .map(|text| text.trim().to_ascii_lowercase());
+    Ok(match allowed.as_deref() {
+        None | Some("true" | "false") if protocol.has_tls() => Fallback::Always,
+        None | Some("false") => Fallback::Never,
+        Some("true") => Fallback::ToOldBrokers,
+        Some(other) => bail!("{ALLOW_CLEARTEXT}={other} is neither true nor false"),
+    })
+}
+
+fn login(properties: &HashMap<String, String>, protocol: SecurityProtocol) -> anyhow::Result<Login> {
     let name = properties.get("sasl.mechanism").map_or("", |name| name.trim());
     match Mechanism::from_name(name) {
-        // gRPC has one way for passwords, whichever mechanism Kafka's clients use for them.
-        Some(Mechanism::Plain | Mechanism::Scram(_)) => {
+        Some(mechanism @ (Mechanism::Plain | Mechanism::Scram(_))) => {
             let text = properties
                 .get("sasl.jaas.config")
                 .context("sasl.jaas.config is not set")?;
@@ -129,12 +112,16 @@ fn login(properties: &HashMap<String, String>) -> anyhow::Result<Login> {
                 let value = module.options.get(key).map(Secret::expose);
                 value.with_context(|| format!("sasl.jaas.config has no {key}"))
             };
-            let (user, password) = (option("username")?, option("password")?);
-            ensure!(
-                !user.contains(':'),
-                "the user's name has a colon, which no header can carry"
-            );
-            Login::new("Basic", &STANDARD.encode(format!("{user}:{password}")))
+            let (user, password) = (option("username")?, Secret::new(option("password")?));
+            let Mechanism::Scram(mechanism) = mechanism else {
+                return basic(user, &password).map(Login::Header);
+            };
+            Ok(Login::Scram(Arc::new(ScramLogin {
+                mechanism,
+                user: user.to_owned(),
+                password,
+                fallback: fallback(properties, protocol)?,
+            })))
         }
         Some(Mechanism::OAuthBearer) => {
             let key = "sasl.oauthbearer.token.endpoint.url";
@@ -145,7 +132,7 @@ fn login(properties: &HashMap<String, String>) -> anyhow::Result<Login> {
             // file:/path and file:///path are the same.
             let file = file.strip_prefix("//").unwrap_or(file);
             let token = fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
-            Login::new("Bearer", token.trim())
+            authorization(&format!("Bearer {}", token.trim())).map(Login::Header)
         }
         None => bail!(
             "sasl.mechanism={name} is none of {}",
@@ -171,27 +158,30 @@ mod tests {
     );
 
     #[test]
-    fn a_login_goes_into_every_request_and_no_debug() {
-        let config = [
-            ("security.protocol", "SASL_PLAINTEXT"),
-            ("sasl.mechanism", "SCRAM-SHA-256"),
-            LOGIN,
-        ];
-        let mut login = of(&config).expect("a login").login;
-        let request = login.call(Request::new(())).expect("passed on");
-        let expected = format!("Basic {}", STANDARD.encode("alice:Geheim"));
-        let found = request
-            .metadata()
-            .get("authorization")
-            .and_then(|value| value.to_str().ok());
-        assert_eq!(found, Some(expected.as_str()));
-        assert!(!format!("{login:?}").contains(&STANDARD.encode("alice:Geheim")));
-
-        let open = of(&[("client.id", "me")])
-            .expect("nothing to do")
-            .login
-            .call(Request::new(()));
-        assert!(open.expect("passed on").metadata().is_empty());
+    fn only_plain_sends_its_password_and_debug_shows_none() {
+        let login = |mechanism, allowed| {
+            let protocol = ("security.protocol", "SASL_PLAINTEXT");
+            let config = of(&[
+                protocol,
+                ("sasl.mechanism", mechanism),
+                (ALLOW_CLEARTEXT, allowed),
+                LOGIN,
+            ]);
+            config.map(|config| config.login)
+        };
+        let plain = login("PLAIN", "false").expect("a login");
+        assert!(matches!(&plain, Login::Header(value) if value == "Basic YWxpY2U6R2VoZWlt"));
+        assert!(!format!("{plain:?}").contains("YWxp"));
+        for (allowed, expected) in [("false", Fallback::Never), ("true", Fallback::ToOldBrokers)] {
+            let scram = login("SCRAM-SHA-256", allowed).expect("a login");
+            assert!(matches!(&scram, Login::Scram(login) if login.fallback == expected));
+            assert!(!format!("{scram:?}").contains("Geheim"));
+        }
+        login("SCRAM-SHA-256", "yes").expect_err("not a boolean");
+        assert!(matches!(
+            of(&[("client.id", "me")]).expect("valid").login,
+            Login::None
+        ));
     }
 
     #[test]

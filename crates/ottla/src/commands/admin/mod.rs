@@ -12,6 +12,7 @@ mod features;
 mod full_disks;
 mod groups;
 mod leaders;
+mod login;
 mod login_check;
 mod moment;
 mod output;
@@ -35,13 +36,13 @@ use std::{
 use anyhow::{Context, bail};
 use protocol::grpc::v1::{AssignedTopic, KafkaError, admin_client::AdminClient};
 use serde_json::Value;
-use tonic::{Code, service::interceptor::InterceptedService, transport::Channel};
+use tonic::Code;
 use transport::Dialer;
 
 pub(crate) use acls::Acls;
 pub(crate) use balance::Balance;
 pub(crate) use brokers::Brokers;
-use client_config::{ClientConfig, Login};
+use client_config::ClientConfig;
 pub(crate) use cluster::Cluster;
 pub(crate) use configs::Configs;
 pub(crate) use doctor::Doctor;
@@ -49,6 +50,7 @@ pub(crate) use features::Features;
 pub(crate) use full_disks::full_disks_of_leaders;
 pub(crate) use groups::Groups;
 pub(crate) use leaders::Leaders;
+use login::AuthenticatedChannel;
 pub(crate) use output::Format;
 pub(crate) use partitions::Partitions;
 pub(crate) use quorum::Quorum;
@@ -79,7 +81,7 @@ pub(crate) struct Target {
 }
 
 /// A connection to a broker, which says in each call who asks.
-type Admin = AdminClient<InterceptedService<Channel, Login>>;
+type Admin = AdminClient<AuthenticatedChannel>;
 
 impl Target {
     /// Connects to the first broker that answers.
@@ -99,7 +101,7 @@ impl Target {
                 .timeout(Duration::from_secs(90));
             match dialer.connect(&endpoint).await {
                 Ok(channel) => {
-                    let client = AdminClient::with_interceptor(channel, login);
+                    let client = AdminClient::new(AuthenticatedChannel::new(channel, login));
                     return Ok(client.max_decoding_message_size(64 << 20));
                 }
                 Err(error) => last = Some((address, error)),

@@ -1,0 +1,218 @@
+//! Access that ends while connections and streams are open: the user is removed, or the broker loses the controllers.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use metadata::access;
+use prost::Message as _;
+use protocol::TopicId;
+use protocol::grpc::v1::admin_client::AdminClient;
+use protocol::grpc::v1::controller_message::Message;
+use protocol::grpc::v1::metadata_record::Record;
+use protocol::grpc::v1::records_client::RecordsClient;
+use protocol::grpc::v1::{
+    CommittedEntries, CommittedEntry, FetchPartition, FetchRequest, FetchResponse, ListBrokersRequest,
+    MetadataEntry, MetadataRecord, PartitionRecord, TopicRecord, fetch_partition::Start,
+};
+use security::acl::{Authorizer, WithoutAcl};
+use security::scram::http::{AUTHENTICATION_INFO, Parameters};
+use security::scram::{ScramClient, ScramMechanism};
+use security::{Principal, Secret};
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status, Streaming};
+
+use crate::client::Client;
+use crate::cluster::{Cluster, settings};
+use crate::fake_controller::SOON;
+use crate::whole_broker;
+
+/// A topic without a leader: a stream of it waits for records.
+fn topic() -> Vec<MetadataRecord> {
+    let topic_id = bytes::Bytes::from(TopicId::random().to_vec());
+    let topic = TopicRecord {
+        topic_id: topic_id.clone(),
+        name: "orders".to_owned(),
+    };
+    let partition = PartitionRecord {
+        topic_id,
+        replicas: vec![2],
+        directories: vec![protocol::DirectoryId::random().to_vec().into()],
+        isr: vec![2],
+        leader: -1,
+        ..PartitionRecord::default()
+    };
+    let records = [Record::Topic(topic), Record::Partition(partition)];
+    records
+        .map(|record| MetadataRecord { record: Some(record) })
+        .into()
+}
+
+fn channel(address: SocketAddr) -> Channel {
+    Channel::from_shared(format!("http://{address}"))
+        .expect("an address")
+        .connect_lazy()
+}
+
+fn authorized<T>(message: T, authorization: &str) -> Request<T> {
+    let mut request = Request::new(message);
+    request
+        .metadata_mut()
+        .insert("authorization", authorization.parse().expect("ASCII"));
+    request
+}
+
+fn basic(user: &str) -> String {
+    format!("Basic {}", STANDARD.encode(format!("{user}:secret of {user}")))
+}
+
+async fn fetch(cluster: &Cluster, user: &str) -> Result<Streaming<FetchResponse>, Status> {
+    let request = FetchRequest {
+        topic: "orders".to_owned(),
+        partitions: vec![FetchPartition {
+            partition: 0,
+            start: Some(Start::Offset(0)),
+        }],
+        ..FetchRequest::default()
+    };
+    let mut client = RecordsClient::new(channel(cluster.secured));
+    Ok(client
+        .fetch(authorized(request, &basic(user)))
+        .await?
+        .into_inner())
+}
+
+async fn end_of(mut stream: Streaming<FetchResponse>) -> Status {
+    loop {
+        match timeout(SOON, stream.message()).await.expect("the stream ends") {
+            Ok(message) => assert!(message.is_some(), "it ends with an error"),
+            Err(status) => return status,
+        }
+    }
+}
+
+async fn list_brokers(
+    address: SocketAddr,
+    authorization: &str,
+) -> Result<tonic::metadata::MetadataMap, Status> {
+    let request = authorized(ListBrokersRequest {}, authorization);
+    Ok(AdminClient::new(channel(address))
+        .list_brokers(request)
+        .await?
+        .into_parts()
+        .0)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_user_loses_its_streams_and_its_cached_password() {
+    let cluster = Cluster::start(settings(), topic()).await;
+    let stream = fetch(&cluster, "alice").await.expect("alice may read");
+    let removals = ScramMechanism::ALL.map(|mechanism| access::credential_record("alice", mechanism, None));
+    let entry = MetadataEntry {
+        format_version: 1,
+        claim_id: whole_broker::CLAIM.to_vec().into(),
+        records: removals.into(),
+        ..MetadataEntry::default()
+    };
+    let entries = vec![CommittedEntry {
+        offset: 2,
+        epoch: 1,
+        entry: Some(entry.encode_to_vec().into()),
+    }];
+    cluster
+        .session
+        .send(1, Message::Entries(CommittedEntries { entries }))
+        .await;
+
+    assert_eq!(end_of(stream).await.code(), Code::Unauthenticated);
+    let again = fetch(&cluster, "alice").await.expect_err("she is gone");
+    assert_eq!(again.code(), Code::Unauthenticated);
+    fetch(&cluster, "bob").await.expect("bob stays");
+}
+
+#[tokio::test]
+async fn a_broker_without_controllers_serves_only_the_diagnosis_of_super_users() {
+    let session_timeout = Duration::from_secs(300);
+    let cluster = Cluster::start_with(settings(), topic(), |config| {
+        config.session_timeout = session_timeout;
+        config.authorizer = Some(Arc::new(Authorizer {
+            super_users: [Principal::user("bob")].into(),
+            without_acl: WithoutAcl::Allow,
+        }));
+    })
+    .await;
+    let stream = fetch(&cluster, "alice").await.expect("alice may read");
+    let (mut alice, mut anonymous) = (cluster.client().await, Client::connect(cluster.open).await);
+    assert_eq!(alice.log_in("alice", "secret of alice").await, 0);
+    assert!(alice.is_served().await && anonymous.is_served().await);
+
+    // The fake controller responds to no heartbeat.
+    tokio::time::pause();
+    tokio::time::advance(session_timeout).await;
+    tokio::time::resume();
+
+    let ended = end_of(stream).await;
+    assert!(
+        ended.code() == Code::Unavailable && ended.message().contains("controllers"),
+        "{ended}"
+    );
+    assert!(!alice.is_served().await && !anonymous.is_served().await);
+    // Carol may have been added since, and bob's password may have changed.
+    for user in ["alice", "bob", "carol"] {
+        let rejected = fetch(&cluster, user).await.expect_err("stale metadata");
+        assert_eq!(rejected.code(), Code::Unavailable, "{user}");
+    }
+    list_brokers(cluster.secured, &basic("alice"))
+        .await
+        .expect_err("no super user");
+    list_brokers(cluster.secured, &basic("bob"))
+        .await
+        .expect("a super user");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scram_exchange_over_grpc_authenticates_one_call() {
+    let mechanism = ScramMechanism::Sha512;
+    let mut sasl = settings();
+    sasl.mechanisms = vec![security::sasl::Mechanism::Scram(mechanism)];
+    let cluster = Cluster::start(sasl, Vec::new()).await;
+    let parameters = |metadata: &tonic::metadata::MetadataMap, name: &str| {
+        let text = metadata.get(name)?.to_str().ok()?;
+        Parameters::parse(text.trim_start_matches(mechanism.name()))
+    };
+    for (password, is_right) in [("secret of alice", true), ("secret of bob", false)] {
+        let client = ScramClient::new(mechanism, "alice", Secret::new(password), "nonce");
+        let first = Parameters {
+            sid: None,
+            data: client.message(),
+        };
+        let disabled = list_brokers(cluster.secured, &first.with_scheme(ScramMechanism::Sha256)).await;
+        assert_eq!(
+            parameters(disabled.expect_err("not enabled").metadata(), "www-authenticate"),
+            None
+        );
+
+        let challenge = list_brokers(cluster.secured, &first.with_scheme(mechanism)).await;
+        let challenge = parameters(
+            challenge.expect_err("no proof yet").metadata(),
+            "www-authenticate",
+        );
+        let Parameters { sid, data } = challenge.expect("a challenge");
+        let proof = client.prove(&data).expect("a valid challenge");
+        let last = Parameters {
+            sid,
+            data: proof.message().to_vec(),
+        }
+        .with_scheme(mechanism);
+        let response = list_brokers(cluster.secured, &last).await;
+        assert_eq!(response.is_ok(), is_right, "{response:?}");
+        if let Ok(metadata) = response {
+            let info = parameters(&metadata, AUTHENTICATION_INFO).expect("the broker's proof");
+            assert_eq!(proof.check(&info.data), Ok(()));
+        }
+        let replayed = list_brokers(cluster.secured, &last).await.expect_err("used");
+        assert_eq!(replayed.code(), Code::Unauthenticated);
+    }
+}

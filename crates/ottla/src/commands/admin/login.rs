@@ -1,0 +1,296 @@
+//! Authenticates the gRPC calls of the command line. With SCRAM, each call has an exchange of its own (RFC 7804), so neither the
+//! password nor anything that could be replayed crosses the network.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+
+use anyhow::Context as _;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use futures::future::BoxFuture;
+use security::Secret;
+use security::scram::http::{AUTHENTICATION_INFO, MECHANISMS, Parameters};
+use security::scram::{ScramClient, ScramMechanism};
+use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::codegen::http::{HeaderMap, HeaderValue, Request, Response, header};
+use tonic::transport::{Channel, Error};
+use tonic::{Code, Status};
+
+/// The client property that allows a SCRAM password in clear text, for brokers that have no SCRAM over HTTP.
+pub(super) const ALLOW_CLEARTEXT: &str = "ottla.sasl.allow.cleartext.password";
+/// Where the first message goes. No such method exists, so a listener without SASL does nothing.
+const CHALLENGE_PATH: &str = "/ottla.v1.Login/Challenge";
+/// Marks the status of a call that was not made because the broker lacks the mechanism.
+const UNSUPPORTED: &str = "ottla-unsupported-mechanism";
+
+/// The credentials of a command.
+#[derive(Clone, Debug, Default)]
+pub(super) enum Login {
+    #[default]
+    None,
+    /// The same `authorization` header in every call.
+    Header(HeaderValue),
+    Scram(Arc<ScramLogin>),
+}
+
+#[derive(Debug)]
+pub(super) struct ScramLogin {
+    pub(super) mechanism: ScramMechanism,
+    pub(super) user: String,
+    pub(super) password: Secret,
+    pub(super) fallback: Fallback,
+}
+
+/// When the password itself may be sent to a broker that does not offer the mechanism.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fallback {
+    Never,
+    /// The user has set [`ALLOW_CLEARTEXT`].
+    ToOldBrokers,
+    /// The connection has TLS.
+    Always,
+}
+
+/// An `authorization` header that `Debug` does not show.
+pub(super) fn authorization(text: &str) -> anyhow::Result<HeaderValue> {
+    let mut value = HeaderValue::from_str(text)
+        .ok()
+        .context("the login cannot stand in a header")?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+pub(super) fn basic(user: &str, password: &Secret) -> anyhow::Result<HeaderValue> {
+    anyhow::ensure!(
+        !user.contains(':'),
+        "the user's name has a colon, which no header can carry"
+    );
+    let encoded = STANDARD.encode(format!("{user}:{}", password.expose()));
+    authorization(&format!("Basic {encoded}"))
+}
+
+/// Whether a call failed because the broker does not offer the client's mechanism.
+pub(super) fn is_unsupported(status: &Status) -> bool {
+    status.metadata().contains_key(UNSUPPORTED)
+}
+
+/// A channel that authenticates each call.
+#[derive(Clone, Debug)]
+pub(super) struct AuthenticatedChannel {
+    channel: Channel,
+    login: Login,
+    /// Avoids further attempts at SCRAM, which the broker would count as failed logins.
+    has_fallen_back: Arc<AtomicBool>,
+}
+
+impl Service<Request<Body>> for AuthenticatedChannel {
+    type Response = Response<Body>;
+    type Error = Error;
+    type Future = BoxFuture<'static, Result<Response<Body>, Error>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let this = self.clone();
+        Box::pin(async move {
+            match &this.login {
+                Login::None => this.send(request, None).await,
+                Login::Header(value) => this.send(request, Some(value.clone())).await,
+                Login::Scram(login) => {
+                    this.send_with_scram(request, login)
+                        .await
+                        .or_else(|failure| match failure {
+                            Failure::Transport(error) => Err(error),
+                            Failure::Login(status) => Ok(status.into_http()),
+                        })
+                }
+            }
+        })
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Transport(#[from] Error),
+    #[error(transparent)]
+    Login(#[from] Status),
+}
+
+impl AuthenticatedChannel {
+    pub(super) fn new(channel: Channel, login: Login) -> Self {
+        Self {
+            channel,
+            login,
+            has_fallen_back: Arc::default(),
+        }
+    }
+
+    async fn send(
+        &self,
+        mut request: Request<Body>,
+        authorization: Option<HeaderValue>,
+    ) -> Result<Response<Body>, Error> {
+        if let Some(value) = authorization {
+            request.headers_mut().insert(header::AUTHORIZATION, value);
+        }
+        let mut channel = self.channel.clone();
+        poll_fn(|cx| channel.poll_ready(cx)).await?;
+        channel.call(request).await
+    }
+
+    async fn send_with_scram(
+        &self,
+        request: Request<Body>,
+        login: &ScramLogin,
+    ) -> Result<Response<Body>, Failure> {
+        if self.has_fallen_back.load(Ordering::Relaxed) {
+            return self.send_with_password(request, login).await;
+        }
+        let mechanism = login.mechanism;
+        let header =
+            |sid, data| authorization(&Parameters { sid, data }.with_scheme(mechanism)).map_err(failed);
+        let nonce = format!("{:032x}", rand::random::<u128>());
+        let client = ScramClient::new(mechanism, &login.user, login.password.clone(), &nonce);
+        let first = Request::post(CHALLENGE_PATH).header(header::CONTENT_TYPE, "application/grpc");
+        let first = first.body(Body::empty()).expect("its parts are constants");
+        let response = self.send(first, Some(header(None, client.message())?)).await?;
+
+        let challenge = text(response.headers(), header::WWW_AUTHENTICATE.as_str());
+        let challenge = challenge.and_then(|text| Parameters::parse(text.strip_prefix(mechanism.name())?));
+        let Some(Parameters { sid, data }) = challenge else {
+            return self.send_without_challenge(request, login, response).await;
+        };
+        let proof = client.prove(&data).map_err(failed)?;
+        let response = self
+            .send(request, Some(header(sid, proof.message().to_vec())?))
+            .await?;
+        let is_error =
+            Status::from_header_map(response.headers()).is_some_and(|status| status.code() != Code::Ok);
+        if !is_error {
+            let info = text(response.headers(), AUTHENTICATION_INFO).and_then(Parameters::parse);
+            proof
+                .check(&info.map(|info| info.data).unwrap_or_default())
+                .map_err(failed)?;
+        }
+        Ok(response)
+    }
+
+    /// Continues after the broker has responded to the first message with something else than a challenge.
+    async fn send_without_challenge(
+        &self,
+        request: Request<Body>,
+        login: &ScramLogin,
+        response: Response<Body>,
+    ) -> Result<Response<Body>, Failure> {
+        match Status::from_header_map(response.headers()).map(|status| status.code()) {
+            Some(Code::Unauthenticated) => {}
+            Some(Code::Unimplemented) => return Ok(self.send(request, None).await?),
+            _ => return Ok(response),
+        }
+        let wanted = login.mechanism.name();
+        let why = match (text(response.headers(), MECHANISMS), login.fallback) {
+            (Some(offered), _) if offered.contains(wanted) => return Ok(response),
+            (_, Fallback::Always) | (None, Fallback::ToOldBrokers) => {
+                self.has_fallen_back.store(true, Ordering::Relaxed);
+                return self.send_with_password(request, login).await;
+            }
+            (Some(offered), _) => format!("the port takes {offered}; you asked for {wanted}"),
+            (None, Fallback::Never) => format!(
+                "the broker is of an earlier release and needs the password itself, which SASL_PLAINTEXT would send in clear \
+                 text: upgrade the broker, use SASL_SSL, or add {ALLOW_CLEARTEXT}=true to the file of --command-config"
+            ),
+        };
+        let mut status = Status::failed_precondition(why);
+        status.metadata_mut().insert(UNSUPPORTED, 1.into());
+        Err(status.into())
+    }
+
+    async fn send_with_password(
+        &self,
+        request: Request<Body>,
+        login: &ScramLogin,
+    ) -> Result<Response<Body>, Failure> {
+        let value = basic(&login.user, &login.password).map_err(failed)?;
+        Ok(self.send(request, Some(value)).await?)
+    }
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}
+
+fn failed(error: impl std::fmt::Display) -> Status {
+    Status::unauthenticated(format!("the SCRAM login failed ({error})"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use protocol::grpc::v1::{ListTopicsRequest, admin_client::AdminClient};
+    use tokio::net::TcpListener;
+    use tonic::transport::Server;
+    use tonic::transport::server::TcpIncoming;
+    use transport::Dialer;
+
+    use super::*;
+
+    /// Calls a broker that rejects every login. Returns the status, and whether the broker received the password.
+    async fn call(offered: Option<&'static str>, fallback: Fallback) -> (Status, bool) {
+        let received = Arc::new(Mutex::new(Vec::new()));
+        let log = Arc::clone(&received);
+        let reject = move |headers: HeaderMap| {
+            log.lock()
+                .expect("no panic")
+                .push(headers[header::AUTHORIZATION].clone());
+            let mut response = Status::unauthenticated("no").into_http::<axum::body::Body>();
+            if let Some(offered) = offered {
+                response
+                    .headers_mut()
+                    .insert(MECHANISMS, HeaderValue::from_static(offered));
+            }
+            std::future::ready(response)
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let endpoint = Dialer::endpoint(&listener.local_addr().expect("bound").to_string());
+        let server = Server::builder().add_routes(axum::Router::new().fallback(reject).into());
+        tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener)));
+
+        let password = Secret::new("secret");
+        let readable = basic("alice", &password).expect("a header");
+        let login = Login::Scram(Arc::new(ScramLogin {
+            mechanism: ScramMechanism::Sha512,
+            user: "alice".to_owned(),
+            password,
+            fallback,
+        }));
+        let channel = AuthenticatedChannel::new(endpoint.expect("an address").connect_lazy(), login);
+        let result = AdminClient::new(channel)
+            .list_topics(ListTopicsRequest::default())
+            .await;
+        let has_password = received.lock().expect("no panic").contains(&readable);
+        (result.expect_err("rejected"), has_password)
+    }
+
+    #[tokio::test]
+    async fn a_scram_password_is_sent_only_over_tls_or_on_request() {
+        for (offered, fallback, says, sends_password) in [
+            (None, Fallback::Never, ALLOW_CLEARTEXT, false),
+            (Some("PLAIN"), Fallback::Never, "takes PLAIN", false),
+            (Some("PLAIN"), Fallback::ToOldBrokers, "takes PLAIN", false),
+            (Some("SCRAM-SHA-512"), Fallback::Always, "no", false),
+            (None, Fallback::ToOldBrokers, "no", true),
+            (None, Fallback::Always, "no", true),
+        ] {
+            let (status, has_password) = call(offered, fallback).await;
+            assert!(status.message().contains(says), "{status}");
+            assert_eq!(is_unsupported(&status), says != "no");
+            assert_eq!(has_password, sends_password, "{offered:?} {fallback:?}");
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Checks of a key store: whether peers would accept it at a given time, and whether it may replace the current one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::BrokerId;
+use rustls::RootCertStore;
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use security::tls::Renewal;
+use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
+
+use crate::material::{TlsError, provider};
+use crate::source::Source;
+use crate::{Certificate, CertificateProblem, NODE_URI, distinguished_name};
+
+/// The node that a key store has to identify.
+#[derive(Clone, Debug)]
+pub(crate) struct ExpectedNode {
+    pub(crate) id: BrokerId,
+    pub(crate) hosts: Vec<String>,
+}
+
+/// The certificates of a key store and a trust store.
+pub(crate) struct Stores {
+    /// Begins with the certificate of the private key.
+    pub(crate) chain: Vec<CertificateDer<'static>>,
+    /// What the first one says.
+    pub(crate) certificate: Certificate,
+    pub(crate) trusted: Vec<CertificateDer<'static>>,
+    pub(crate) roots: Option<Arc<RootCertStore>>,
+}
+
+impl Stores {
+    /// Whether peers would accept the key store at `now`, in seconds since 1970. A client listener's trust store is for the
+    /// clients' CAs, so only a node's chain is verified against it.
+    pub(crate) fn validate(
+        &self,
+        source: &Source,
+        node: Option<&ExpectedNode>,
+        now: i64,
+    ) -> Result<(), TlsError> {
+        let place = source.keys_place();
+        if let Some(node) = node {
+            self.check_node(source, node.id)?;
+        }
+        let leaf = &self.chain[0];
+        let in_leaf = |problem| invalid(&place, leaf, problem);
+        check_dates(leaf, now).map_err(in_leaf)?;
+        check_usage(leaf, Usage::Server).map_err(in_leaf)?;
+        // Only the direct issuer: further up, clients may know another path than an expired cross-signature.
+        let issuers = self.chain[1..].iter().filter(|other| is_issuer(other, leaf));
+        check_any_current(&place, issuers, now)?;
+        if node.is_some() {
+            check_usage(leaf, Usage::Client).map_err(in_leaf)?;
+            self.verify_chain(source, now).map_err(in_leaf)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the certificate identifies this node.
+    pub(crate) fn check_node(&self, source: &Source, expected: BrokerId) -> Result<(), TlsError> {
+        if self.certificate.node() == Some(expected) {
+            return Ok(());
+        }
+        let names = self.certificate.alternative_names.iter();
+        let uris: Vec<&str> = names
+            .map(String::as_str)
+            .filter(|name| name.starts_with(NODE_URI))
+            .collect();
+        let found = if uris.is_empty() {
+            "none".to_owned()
+        } else {
+            uris.join(", ")
+        };
+        let problem = CertificateProblem::WrongNode { expected, found };
+        Err(invalid(&source.keys_place(), &self.chain[0], problem))
+    }
+
+    /// Whether these stores may replace `old` at `now`.
+    pub(crate) fn validate_renewal(
+        &self,
+        old: &Self,
+        source: &Source,
+        node: Option<&ExpectedNode>,
+        allowed: Renewal,
+        now: i64,
+    ) -> Result<(), TlsError> {
+        if self.trusted != old.trusted {
+            check_any_current(&source.trust_place(), self.trusted.iter(), now)?;
+        }
+        if node.is_none() && self.chain == old.chain {
+            // An expired certificate must not block a change of the clients' CAs.
+            return Ok(());
+        }
+        self.validate(source, node, now)?;
+        let in_leaf = |problem| invalid(&source.keys_place(), &self.chain[0], problem);
+        self.check_names(old, node, allowed).map_err(in_leaf)?;
+        if node.is_none() {
+            self.check_client_listener_chain(old, source, now)
+                .map_err(in_leaf)?;
+        }
+        Ok(())
+    }
+
+    fn check_names(
+        &self,
+        old: &Self,
+        node: Option<&ExpectedNode>,
+        allowed: Renewal,
+    ) -> Result<(), CertificateProblem> {
+        let (before, after) = (&old.certificate, &self.certificate);
+        if !allowed.may_change_name && before.subject != after.subject {
+            return Err(CertificateProblem::OtherSubject(before.subject.clone()));
+        }
+        let missing = before.alternative_names.difference(&after.alternative_names);
+        // A node's URI has been checked, and the old one may have been wrong.
+        let missing = missing.filter(|name| node.is_none() || !name.starts_with(NODE_URI));
+        let missing: Vec<&str> = missing.map(String::as_str).collect();
+        if !allowed.may_drop_names && !missing.is_empty() {
+            return Err(CertificateProblem::MissingNames(missing.join(", ")));
+        }
+        let mut hosts = node.iter().flat_map(|node| &node.hosts);
+        match hosts.find(|host| old.is_for(host) && !self.is_for(host)) {
+            Some(host) => Err(CertificateProblem::MissingHost(host.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// The CAs that clients trust are unknown, so the old stores are the evidence of what a chain needs.
+    fn check_client_listener_chain(
+        &self,
+        old: &Self,
+        source: &Source,
+        now: i64,
+    ) -> Result<(), CertificateProblem> {
+        let leaf = &self.chain[0];
+        let is_intermediate = |other: &CertificateDer<'_>| is_issuer(other, leaf) && !is_issuer(other, other);
+        if old.chain[1..].iter().any(is_intermediate) && !self.chain[1..].iter().any(is_intermediate) {
+            return Err(CertificateProblem::MissingIntermediate(issuer(leaf)));
+        }
+        let while_valid = now.min(old.certificate.not_after);
+        if old.roots.is_some() && old.verify_chain(source, while_valid).is_ok() {
+            self.verify_chain(source, now).map_err(|problem| match problem {
+                CertificateProblem::Untrusted { issuer, trust_store } => {
+                    CertificateProblem::OtherAuthority { issuer, trust_store }
+                }
+                other => other,
+            })?;
+        }
+        Ok(())
+    }
+
+    fn verify_chain(&self, source: &Source, now: i64) -> Result<(), CertificateProblem> {
+        let (Some(roots), Ok(provider)) = (&self.roots, provider(&[])) else {
+            return Ok(());
+        };
+        let (leaf, intermediates) = (&self.chain[0], &self.chain[1..]);
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(now.max(0) as u64));
+        let algorithms = provider.signature_verification_algorithms.all;
+        ParsedCertificate::try_from(leaf)
+            .and_then(|leaf| {
+                verify_server_cert_signed_by_trust_anchor(&leaf, roots, intermediates, now, algorithms)
+            })
+            .map_err(|error| CertificateProblem::of_chain(&error, &issuer(leaf), source.trust_place()))
+    }
+
+    fn is_for(&self, host: &str) -> bool {
+        let parsed = ParsedCertificate::try_from(&self.chain[0]).ok();
+        let name = ServerName::try_from(host).ok();
+        parsed
+            .zip(name)
+            .is_some_and(|(leaf, name)| verify_server_name(&leaf, &name).is_ok())
+    }
+}
+
+/// The end of a connection that presents a certificate.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Usage {
+    Server,
+    Client,
+}
+
+/// The error for a certificate in the file or configuration key `place`.
+pub(crate) fn invalid(place: &str, der: &[u8], problem: CertificateProblem) -> TlsError {
+    TlsError::Invalid {
+        place: place.into(),
+        certificate: describe(der).into(),
+        problem,
+    }
+}
+
+/// Subject and serial number, because a renewed certificate has the subject of the old one.
+pub(crate) fn describe(der: &[u8]) -> String {
+    parse(der).map_or_else(
+        || "that cannot be parsed".to_owned(),
+        |parsed| {
+            let subject = distinguished_name::as_java(parsed.subject());
+            format!("{subject:?} (serial {:X})", parsed.serial)
+        },
+    )
+}
+
+pub(crate) fn issuer(der: &[u8]) -> String {
+    parse(der).map_or_else(String::new, |parsed| distinguished_name::as_java(parsed.issuer()))
+}
+
+pub(crate) fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
+    X509Certificate::from_der(der).ok().map(|(_, parsed)| parsed)
+}
+
+/// Whether `certificate` names the subject of `candidate` as its issuer.
+pub(crate) fn is_issuer(candidate: &[u8], certificate: &[u8]) -> bool {
+    let both = parse(candidate).zip(parse(certificate));
+    both.is_some_and(|(candidate, certificate)| candidate.subject().as_raw() == certificate.issuer().as_raw())
+}
+
+pub(crate) fn check_version(der: &[u8]) -> Result<(), CertificateProblem> {
+    match parse(der) {
+        Some(parsed) if parsed.version() == X509Version::V1 => Err(CertificateProblem::Version1),
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn check_dates(der: &[u8], now: i64) -> Result<(), CertificateProblem> {
+    match parse(der).as_ref().map(|parsed| parsed.validity()) {
+        Some(valid) if now < valid.not_before.timestamp() => {
+            Err(CertificateProblem::NotValidYet(valid.not_before.to_string()))
+        }
+        Some(valid) if now > valid.not_after.timestamp() => {
+            Err(CertificateProblem::Expired(valid.not_after.to_string()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A certificate without the extension may be used for everything.
+pub(crate) fn check_usage(der: &[u8], usage: Usage) -> Result<(), CertificateProblem> {
+    let parsed = parse(der);
+    let extension = parsed
+        .as_ref()
+        .and_then(|parsed| parsed.extended_key_usage().ok().flatten());
+    match (extension.map(|extension| extension.value), usage) {
+        (Some(has), Usage::Server) if !has.server_auth => Err(CertificateProblem::MissingUsage("serverAuth")),
+        (Some(has), Usage::Client) if !has.client_auth => Err(CertificateProblem::MissingUsage("clientAuth")),
+        _ => Ok(()),
+    }
+}
+
+/// Fails if there are certificates, and none of them is valid at `now`.
+fn check_any_current<'a>(
+    place: &str,
+    certificates: impl Iterator<Item = &'a CertificateDer<'static>>,
+    now: i64,
+) -> Result<(), TlsError> {
+    let mut result = Ok(());
+    for der in certificates {
+        match check_dates(der, now) {
+            Ok(()) => return Ok(()),
+            Err(problem) => result = Err(invalid(place, der, problem)),
+        }
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::pki_types::pem::PemObject;
+
+    use super::*;
+
+    /// Made by `openssl x509 -req` without extensions.
+    const VERSION_1: &str = "-----BEGIN CERTIFICATE-----
+MIHWMIGJAhQpNHFD9+4cU/MwXPI1qlpbFTZzDzAFBgMrZXAwDjEMMAoGA1UEAwwD
+b2xkMB4XDTI2MTIyNjEzNDMyNFoXDTI2MTIyNzEzNDMyNFowDjEMMAoGA1UEAwwD
+b2xkMCowBQYDK2VwAyEARJ4DkdHVtQ04M8wZ1PDgza7ESTgzNKfuHqhsa68cLFQw
+BQYDK2VwA0EAvIFsAq9l5UXxyP+f3RmhM8Xx8op8bEYJ16h7amFIqJolAENNjryg
+8WzCH/VmTA/YD9P7fpvBb2JzHYmBflSFDQ==
+-----END CERTIFICATE-----";
+
+    #[test]
+    fn version_1_is_recognised() {
+        let der = CertificateDer::from_pem_slice(VERSION_1.as_bytes()).expect("PEM");
+        assert_eq!(check_version(&der), Err(CertificateProblem::Version1));
+        assert!(describe(&der).starts_with("\"CN=old\" (serial "));
+    }
+}
