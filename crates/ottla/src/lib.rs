@@ -2,6 +2,9 @@
 //!
 //! A library for the build's sake: cargo begins one while `broker` is still being optimised, and a binary only afterwards.
 
+// Output goes through `printable`, which escapes text that a client chose.
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
+
 mod commands;
 mod config;
 mod logging;
@@ -28,8 +31,7 @@ pub fn run() -> ExitCode {
     match arguments.command.run() {
         Ok(code) => code,
         Err(error) => {
-            let lines: Vec<String> = sentence(&error).split('\n').map(printable::printable).collect();
-            eprintln!("ottla: {}", lines.join("\n"));
+            printable::eprint_report(&format!("ottla: {}", sentence(&error)));
             ExitCode::FAILURE
         }
     }

@@ -35,7 +35,9 @@ pub type ReadinessProbe = Arc<dyn Fn() -> Readiness + Send + Sync>;
 /// A request extension that decides whether a caller of `/metrics` may read the names of topics and groups. Without it
 /// nobody may.
 #[derive(Clone)]
-pub(crate) struct MetricNamesPolicy(pub(crate) Arc<dyn Fn(&tonic::Request<()>) -> bool + Send + Sync>);
+pub(crate) struct MetricNamesPolicy(pub(crate) Arc<RequestPredicate>);
+
+type RequestPredicate = dyn Fn(&tonic::Request<()>) -> bool + Send + Sync;
 
 #[derive(Clone)]
 struct Pages {

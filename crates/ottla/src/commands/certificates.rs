@@ -14,6 +14,8 @@ use protocol::BrokerId;
 use security::Secret;
 use transport::{Authority, Certificate, Holder};
 
+use crate::printable::print_line;
+
 /// In the authority's folder: its certificate, for `ssl.truststore.location`.
 pub(super) const AUTHORITY: &str = "ca.pem";
 /// Beside it: its private key. Whoever has it can make members of the cluster.
@@ -77,7 +79,7 @@ impl Certificates {
         match self.command {
             CertificatesCommand::CreateAuthority { authority, days } => {
                 create_authority(&authority, "Ottla CA", days)?;
-                println!(
+                print_line!(
                     "made an authority in {}. Keep {AUTHORITY_KEY} where no node and no client is",
                     authority.display()
                 );
@@ -101,7 +103,7 @@ impl Certificates {
                     (None, None) => bail!("say whom it is for: --node or --name"),
                 };
                 issue(&authority, &holder, days, &out)?;
-                println!("wrote {}", out.display());
+                print_line!("wrote {}", out.display());
             }
             CertificatesCommand::Show { file } => show(&file)?,
         }
@@ -199,12 +201,12 @@ fn write(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
 fn show(file: &Path) -> anyhow::Result<()> {
     let pem = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let certificate = Certificate::first_of(&pem).with_context(|| file.display().to_string())?;
-    println!("principal: User:{}", certificate.subject);
+    print_line!("principal: User:{}", certificate.subject);
     if let Some(node) = certificate.node() {
-        println!("node: {node}");
+        print_line!("node: {node}");
     }
     let names: Vec<_> = certificate.alternative_names.iter().map(String::as_str).collect();
-    println!("for: {}", names.join(", "));
+    print_line!("for: {}", names.join(", "));
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use protocol::{ClusterId, DirectoryId};
 use storage::meta_properties;
 
 use super::format::directories;
+use crate::printable::eprint_line;
 use crate::{
     config::{Layers, NodeConfig},
     logging, roles,
@@ -64,7 +65,7 @@ impl Dev {
         let node = NodeConfig::from_properties(properties)?;
         format(&node)?;
         logging::init();
-        eprintln!(
+        eprint_line!(
             "ottla dev: data in {}, bootstrap.servers=localhost:{port}",
             self.data.display()
         );

@@ -10,6 +10,7 @@ use security::Secret;
 use security::scram::{ITERATIONS, ScramCredential, ScramMechanism};
 
 use super::passwords;
+use crate::printable::eprint_line;
 
 /// One user with a credential.
 #[derive(Debug, PartialEq)]
@@ -61,7 +62,7 @@ impl FirstUsers {
 /// Reports that `--add-scram` was ignored for a directory that was formatted before. This is not an error, because
 /// containers run the same `format --ignore-formatted` command before every start.
 pub(super) fn warn_not_added(dir: &std::path::Path) {
-    eprintln!(
+    eprint_line!(
         "ottla: --add-scram has no effect on {}, which is already formatted: no user was added or changed. Use `ottla \
          users set-password`. If no administrator can log in, see \"Locked out\" in docs/security.md",
         dir.display()

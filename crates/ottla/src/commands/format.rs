@@ -8,6 +8,7 @@ use storage::meta_properties;
 
 use super::first_users::{self, FirstUsers};
 use crate::config::{Layers, NodeConfig};
+use crate::printable::print_line;
 
 /// Write the identity of a cluster and a node into its log directories, once, before the first start.
 #[derive(Debug, clap::Args)]
@@ -74,7 +75,7 @@ impl Format {
                         node.node_id,
                         DirectoryId::random(),
                     )?;
-                    println!(
+                    print_line!(
                         "formatted {} for node {} of cluster {cluster_id}, directory {}",
                         dir.display(),
                         node.node_id,
@@ -93,7 +94,7 @@ impl Format {
                             node.node_id
                         );
                     }
-                    println!("{} is formatted already", dir.display());
+                    print_line!("{} is formatted already", dir.display());
                 }
             }
         }

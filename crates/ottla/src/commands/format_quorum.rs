@@ -21,6 +21,7 @@ use super::{
     certificates,
     first_users::{self, FirstUsers},
 };
+use crate::printable::{eprint_line, print_line};
 
 /// Format the directories of all controllers of a new cluster, once.
 ///
@@ -163,17 +164,17 @@ impl FormatQuorum {
                         seat.node_id,
                         DirectoryId::random(),
                     )?;
-                    println!("formatted {seat} for cluster {cluster_id}");
+                    print_line!("formatted {seat} for cluster {cluster_id}");
                 }
             }
             Plan::Leave => {
                 for (seat, _) in blank {
-                    eprintln!(
+                    eprint_line!(
                         "ottla: {seat} is blank, and this cluster has run before: what was there is gone. \
                          It stays unformatted, and its controller will refuse to start"
                     );
                 }
-                println!("the cluster was born before; nothing was formatted");
+                print_line!("the cluster was born before; nothing was formatted");
             }
         }
         Ok(ExitCode::SUCCESS)

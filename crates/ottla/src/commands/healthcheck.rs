@@ -10,6 +10,8 @@ use std::{
 
 use anyhow::Context;
 
+use crate::printable::print_line;
+
 /// Between two questions of `--wait`.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
@@ -50,7 +52,7 @@ impl Healthcheck {
         }
         let answer = answer.with_context(|| format!("no answer from {}", self.address()))?;
         let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body.trim());
-        println!("{body}");
+        print_line!("{body}");
         Ok(if is_yes(&answer) {
             ExitCode::SUCCESS
         } else {

@@ -18,6 +18,8 @@ use std::process::ExitCode;
 
 use protocol::ClusterId;
 
+use crate::printable::print_line;
+
 /// What `ottla` can do.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -89,7 +91,7 @@ impl Command {
             Self::Certificates(command) => command.run(),
             Self::RandomClusterId => {
                 let id = ClusterId::new(protocol::DirectoryId::random().to_string())?;
-                println!("{id}");
+                print_line!("{id}");
                 Ok(ExitCode::SUCCESS)
             }
             Self::Server(command) => command.run(),

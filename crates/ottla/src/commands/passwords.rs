@@ -10,6 +10,8 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use security::Secret;
 use security::scram::{ITERATIONS, ScramCredential, ScramMechanism};
 
+use crate::printable::eprint_line;
+
 /// Of a file: its first line. Without one a person is asked, twice; where nobody is there to be asked, standard input has
 /// the password as its first line.
 pub(super) fn read(file: Option<&Path>, user: &str) -> anyhow::Result<Secret> {
@@ -30,7 +32,7 @@ pub(super) fn read(file: Option<&Path>, user: &str) -> anyhow::Result<Secret> {
 
 /// Asks without showing what is typed.
 fn ask(question: &str) -> anyhow::Result<Secret> {
-    eprint!("{question}");
+    write!(io::stderr(), "{question}")?;
     io::stderr().flush()?;
     let terminal = io::stdin();
     let before = tcgetattr(&terminal).context("cannot ask at this terminal")?;
@@ -39,7 +41,7 @@ fn ask(question: &str) -> anyhow::Result<Secret> {
     tcsetattr(&terminal, OptionalActions::Flush, &silent).context("cannot ask at this terminal")?;
     let typed = line();
     tcsetattr(&terminal, OptionalActions::Now, &before).context("this terminal shows nothing any more")?;
-    eprintln!();
+    eprint_line!("");
     typed
 }
 

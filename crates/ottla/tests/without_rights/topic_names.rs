@@ -246,7 +246,10 @@ async fn revealing_methods(
     let descriptors = DescriptorPool::decode(protocol::grpc::FILE_DESCRIPTOR_SET).unwrap();
     let services =
         ["ottla.v1.Admin", "ottla.v1.Records"].map(|name| descriptors.get_service_by_name(name).unwrap());
-    let mut methods: Vec<_> = services.iter().flat_map(|service| service.methods()).collect();
+    let mut methods: Vec<_> = services
+        .iter()
+        .flat_map(prost_reflect::ServiceDescriptor::methods)
+        .collect();
     methods.retain(|method| is_called(method.name()));
     // The other methods need the groups.
     methods.sort_by_key(|method| method.name().contains("Delete"));

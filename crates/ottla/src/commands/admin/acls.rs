@@ -9,6 +9,7 @@ use protocol::grpc::v1::{
 use security::acl::{CLUSTER, Operation, PatternType, Permission, ResourceType};
 
 use super::{Format, Target, answer, check, failure, output::Rows};
+use crate::printable::{eprint_line, print_line};
 
 /// See, add and remove ACLs, and ask who may do what.
 #[derive(Debug, clap::Args)]
@@ -297,7 +298,7 @@ fn add(target: &Target, acls: Vec<AdminAcl>) -> anyhow::Result<ExitCode> {
                 None => added.push(acl),
                 Some(sentence) => {
                     let (kind, name) = (&acl.resource_type, &acl.resource_name);
-                    eprintln!("ottla: {} on {kind} {name:?}: {sentence}", acl.operation);
+                    eprint_line!("ottla: {} on {kind} {name:?}: {sentence}", acl.operation);
                     code = ExitCode::FAILURE;
                 }
             }
@@ -315,7 +316,7 @@ fn remove(target: &Target, filter: AdminAclFilter) -> anyhow::Result<ExitCode> {
         let reply = answer(client.remove_acls(request).await)?;
         check(reply.error.as_ref())?;
         if reply.removed.is_empty() {
-            eprintln!("ottla: there is no such ACL");
+            eprint_line!("ottla: there is no such ACL");
             return Ok(ExitCode::FAILURE);
         }
         print(reply.removed, target.output);
@@ -336,12 +337,8 @@ fn explain(target: &Target, request: ExplainAccessRequest) -> anyhow::Result<Exi
         }
         let word = if reply.allowed { "yes" } else { "no" };
         match reply.acl {
-            Some(acl) => println!(
-                "{word}: {}: {}",
-                reply.reason,
-                crate::printable::printable(&sentence(&acl))
-            ),
-            None => println!("{word}: {}", reply.reason),
+            Some(acl) => print_line!("{word}: {}: {}", reply.reason, sentence(&acl)),
+            None => print_line!("{word}: {}", reply.reason),
         }
         Ok(ExitCode::SUCCESS)
     })

@@ -11,6 +11,7 @@ use protocol::grpc::v1::{
 use serde_json::Value;
 
 use super::{Admin, Format, Target, answer, check, output::Rows};
+use crate::printable::{eprint_line, print_line};
 
 /// List brokers, see what their disks hold, stop one in order, forget one that is gone.
 #[derive(Debug, clap::Args)]
@@ -102,12 +103,12 @@ impl Brokers {
                 };
                 let reply = answer(client.remove_aside_replica(request).await)?;
                 let bytes = reply.removed.map_or(0, |removed| removed.size_bytes);
-                println!("{name} is removed from broker {id}: {bytes} bytes");
+                print_line!("{name} is removed from broker {id}: {bytes} bytes");
                 Ok(ExitCode::SUCCESS)
             }),
             Action::Drain { id } => self.target.run(async |mut client| {
                 decommission::drain(&mut client, id).await?;
-                println!("broker {id} hands over its replicas: ottla balance status shows how far it is");
+                print_line!("broker {id} hands over its replicas: ottla balance status shows how far it is");
                 Ok(ExitCode::SUCCESS)
             }),
             Action::Resume { id } => self.target.run(async |mut client| {
@@ -116,7 +117,7 @@ impl Brokers {
                     resume: true,
                 };
                 check(answer(client.admin_drain_broker(request).await)?.error.as_ref())?;
-                println!("broker {id} takes part again");
+                print_line!("broker {id} takes part again");
                 Ok(ExitCode::SUCCESS)
             }),
             Action::Decommission { id } => self
@@ -128,7 +129,7 @@ impl Brokers {
                         .shutdown_broker(ShutdownBrokerRequest { broker_id: id })
                         .await,
                 )?;
-                println!("broker {id} is shutting down");
+                print_line!("broker {id} is shutting down");
                 Ok(ExitCode::SUCCESS)
             }),
             Action::Unregister { id } => self.target.run(async |mut client| {
@@ -138,7 +139,7 @@ impl Brokers {
                         .error
                         .as_ref(),
                 )?;
-                println!("broker {id} is unregistered");
+                print_line!("broker {id} is unregistered");
                 Ok(ExitCode::SUCCESS)
             }),
         }
@@ -179,14 +180,14 @@ async fn describe(mut client: Admin, ids: Vec<i32>, format: Format) -> anyhow::R
                 push_rows(&mut rows, id, described);
             }
             Err(error) => {
-                eprintln!("ottla: {error}");
+                eprint_line!("ottla: {error}");
                 code = ExitCode::FAILURE;
             }
         }
     }
     rows.print_if_any(format);
     if let Some((id, name)) = aside {
-        eprintln!(
+        eprint_line!(
             "What lies aside is kept until its topic is deleted, and taken back where the metadata asks for it. To \
              remove it for good, one by one: ottla brokers remove-aside {id} {name}"
         );

@@ -6,6 +6,7 @@ use anyhow::{bail, ensure};
 use protocol::grpc::v1::{AdminAlterConfigsRequest, AdminConfigScope, DescribeConfigsRequest};
 
 use super::{Target, answer, check, output::Rows, pairs};
+use crate::printable::print_line;
 
 /// Describe and alter configurations.
 #[derive(Debug, clap::Args)]
@@ -122,7 +123,7 @@ impl Configs {
                 };
                 self.target.run(async |mut client| {
                     check(answer(client.admin_alter_configs(request).await)?.error.as_ref())?;
-                    println!("{}", if dry_run { "would be accepted" } else { "altered" });
+                    print_line!("{}", if dry_run { "would be accepted" } else { "altered" });
                     Ok(ExitCode::SUCCESS)
                 })
             }

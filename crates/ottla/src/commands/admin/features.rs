@@ -6,6 +6,7 @@ use anyhow::{Context, bail};
 use protocol::grpc::v1::{AdminUpdateFeaturesRequest, DescribeFeaturesRequest, WantedLevel};
 
 use super::{Target, answer, check, failure, output::Rows, pairs};
+use crate::printable::print_line;
 
 /// Show and change the feature levels that the cluster has agreed on.
 #[derive(Debug, clap::Args)]
@@ -104,7 +105,7 @@ fn finalize(target: &Target, request: AdminUpdateFeaturesRequest) -> anyhow::Res
         if let Some(why) = refused {
             bail!("nothing was changed: {why}");
         }
-        println!("{done}");
+        print_line!("{done}");
         Ok(ExitCode::SUCCESS)
     })
 }

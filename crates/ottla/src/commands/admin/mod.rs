@@ -51,6 +51,8 @@ pub(crate) use full_disks::full_disks_of_leaders;
 pub(crate) use groups::Groups;
 pub(crate) use leaders::Leaders;
 use login::AuthenticatedChannel;
+
+use crate::printable::eprint_line;
 pub(crate) use output::Format;
 pub(crate) use partitions::Partitions;
 pub(crate) use quorum::Quorum;
@@ -180,7 +182,7 @@ fn confirm(yes: bool) -> anyhow::Result<()> {
     if !input.is_terminal() {
         bail!("nothing is changed: with --yes you accept the loss");
     }
-    eprint!("Do you accept the loss? Type yes: ");
+    std::io::Write::write_all(&mut std::io::stderr(), b"Do you accept the loss? Type yes: ")?;
     let mut said = String::new();
     input.lock().read_line(&mut said)?;
     if said.trim() != "yes" {
@@ -212,7 +214,7 @@ fn assigned(topics: &[AssignedTopic]) -> String {
 /// Says what is missing from a list.
 fn incomplete(unavailable: &[String]) -> ExitCode {
     for broker in unavailable {
-        eprintln!("ottla: the list is not complete: {broker}");
+        eprint_line!("ottla: the list is not complete: {broker}");
     }
     if unavailable.is_empty() {
         ExitCode::SUCCESS

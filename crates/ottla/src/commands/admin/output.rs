@@ -5,7 +5,7 @@ use std::io::Write;
 use comfy_table::{Table, presets};
 use serde_json::{Map, Value};
 
-use crate::printable::printable;
+use crate::printable::{printable, printable_json};
 
 /// How answers are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -40,7 +40,7 @@ impl Rows {
     pub(crate) fn print(self, format: Format) {
         let text = match format {
             Format::Table => self.table().to_string(),
-            Format::Json => format!("{:#}", self.json()),
+            Format::Json => printable_json(&self.json()),
         };
         // A reader that has seen enough, such as `head`, is no failure.
         let _ = writeln!(std::io::stdout(), "{text}");

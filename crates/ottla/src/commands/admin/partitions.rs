@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::balance::{explanation, stuck_lines, stuck_replicas};
 use super::{Admin, Format, Target, answer, check, failure, lacking_room, or_none, output::Rows};
+use crate::printable::eprint_line;
 
 /// Between the two looks that give a rate.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
@@ -189,7 +190,7 @@ pub(super) async fn alter(
         let mut stuck = stuck_replicas(&mut client).await;
         stuck.retain(|stuck| accepted.contains(&(stuck.topic.clone(), stuck.partition)));
         for line in stuck_lines(&stuck) {
-            eprintln!("ottla: {line}");
+            eprint_line!("ottla: {line}");
         }
     }
     Ok(code)

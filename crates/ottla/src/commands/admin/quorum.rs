@@ -12,6 +12,7 @@ use protocol::grpc::v1::{
 };
 
 use super::{Admin, Target, answer, check, or_none, output::Rows};
+use crate::printable::print_line;
 
 /// Show the controllers, and add, remove and replace them while the cluster runs.
 #[derive(Debug, clap::Args)]
@@ -141,7 +142,7 @@ async fn add(
 
 fn tell_added(added: &AddControllerResponse) {
     let node = added.node_id.unwrap_or(-1);
-    println!("controller {node} votes, with directory {}", added.directory_id);
+    print_line!("controller {node} votes, with directory {}", added.directory_id);
 }
 
 async fn remove(client: &mut Admin, node: i32, directory_id: Option<String>) -> anyhow::Result<()> {
@@ -151,7 +152,7 @@ async fn remove(client: &mut Admin, node: i32, directory_id: Option<String>) -> 
     };
     let removed = answer(client.remove_controller(request).await)?;
     check(removed.error.as_ref())?;
-    println!("controller {node} is out of the quorum: stop it, if it still runs");
+    print_line!("controller {node} is out of the quorum: stop it, if it still runs");
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use security::quota::QuotaKey;
 use serde_json::Value;
 
 use super::{Target, answer, check, output::Rows, pairs};
+use crate::printable::print_line;
 
 /// See, set and remove quotas: how much users, clients and addresses may ask of each broker.
 #[derive(Debug, clap::Args)]
@@ -127,7 +128,7 @@ impl Quotas {
 fn alter(target: &Target, request: AlterQuotasRequest, done: &str) -> anyhow::Result<ExitCode> {
     target.run(async |mut client| {
         check(answer(client.alter_quotas(request).await)?.error.as_ref())?;
-        println!("{done}");
+        print_line!("{done}");
         Ok(ExitCode::SUCCESS)
     })
 }

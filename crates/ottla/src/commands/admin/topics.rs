@@ -8,6 +8,7 @@ use protocol::grpc::v1::{
 };
 
 use super::{Target, answer, check, failure, output::Rows, pairs, partitions};
+use crate::printable::eprint_line;
 
 /// Create, list, describe and delete topics.
 #[derive(Debug, clap::Args)]
@@ -148,7 +149,7 @@ impl Topics {
                 let mut code = ExitCode::SUCCESS;
                 for topic in reply.topics {
                     if let Some(sentence) = failure(topic.error.as_ref()) {
-                        eprintln!("ottla: {}: {sentence}", topic.name);
+                        eprint_line!("ottla: {}: {sentence}", topic.name);
                         code = ExitCode::FAILURE;
                     }
                     for partition in topic.partitions {
@@ -216,7 +217,7 @@ fn print_results(results: Vec<AdminTopicResult>, format: super::Format) -> ExitC
     let mut code = ExitCode::SUCCESS;
     for topic in results {
         if let Some(sentence) = failure(topic.error.as_ref()) {
-            eprintln!("ottla: {}: {sentence}", topic.name);
+            eprint_line!("ottla: {}: {sentence}", topic.name);
             code = ExitCode::FAILURE;
             continue;
         }

@@ -10,6 +10,7 @@ use protocol::grpc::v1::{
 use serde_json::Value;
 
 use super::{Target, answer, assigned, check, failure, incomplete, moment, or_none, output::Rows};
+use crate::printable::{eprint_line, print_line};
 
 /// List and describe transactions, find those that hang, and abort one.
 #[derive(Debug, clap::Args)]
@@ -121,7 +122,7 @@ fn describe(target: &Target, ids: Vec<String>) -> anyhow::Result<ExitCode> {
             };
             let found = answer(client.describe_transaction(request).await)?;
             if let Some(sentence) = failure(found.error.as_ref()) {
-                eprintln!("ottla: {transactional_id}: {sentence}");
+                eprint_line!("ottla: {transactional_id}: {sentence}");
                 code = ExitCode::FAILURE;
                 continue;
             }
@@ -203,7 +204,7 @@ impl Abort {
             };
             let reply = answer(client.abort_transaction(request).await)?;
             check(reply.error.as_ref())?;
-            println!("aborted");
+            print_line!("aborted");
             Ok(ExitCode::SUCCESS)
         })
     }

@@ -7,6 +7,7 @@ use security::scram::{ITERATIONS, ScramMechanism};
 
 use super::{Target, answer, check, output::Rows};
 use crate::commands::passwords;
+use crate::printable::print_line;
 
 /// See who can log in with a password, and give or take one.
 #[derive(Debug, clap::Args)]
@@ -74,14 +75,14 @@ impl Users {
                 };
                 self.target.run(async |mut client| {
                     check(answer(client.set_password(request).await)?.error.as_ref())?;
-                    println!("the password is set");
+                    print_line!("the password is set");
                     Ok(ExitCode::SUCCESS)
                 })
             }
             Action::Remove { user } => self.target.run(async |mut client| {
                 let request = RemoveUserRequest { user: user.clone() };
                 check(answer(client.remove_user(request).await)?.error.as_ref())?;
-                println!("{user} has no password any more");
+                print_line!("{user} has no password any more");
                 Ok(ExitCode::SUCCESS)
             }),
         }

@@ -20,6 +20,7 @@ use super::{
     lines::LineFormat,
     printing::{Commits, Printing, comes_too_early, is_broken_pipe},
 };
+use crate::printable::eprint_line;
 use crate::roles::signals;
 
 /// How long one look for a record takes: a signal is noticed by then.
@@ -224,7 +225,7 @@ impl Consume {
                 match printing.commit(consumer) {
                     Err(error) if is_broken_pipe(&error) => return Err(error),
                     Err(error) if !comes_too_early(&error) => {
-                        eprintln!("ottla: offsets were not committed: {error:#}");
+                        eprint_line!("ottla: offsets were not committed: {error:#}");
                     }
                     Ok(()) | Err(_) => {}
                 }
@@ -250,7 +251,7 @@ impl Consume {
                 Some(Err(error)) if is_of_one_broker(&error) || self.group.is_some() && passes(&error) => {
                     let sentence = error.to_string();
                     if complaints.is_due(&sentence, Instant::now()) {
-                        eprintln!("ottla: {sentence}");
+                        eprint_line!("ottla: {sentence}");
                     }
                 }
                 Some(Err(error)) => {

@@ -25,6 +25,7 @@ use rdkafka::{
 };
 
 use super::{lines::LineFormat, token};
+use crate::printable::eprint_line;
 
 /// Whether and when offsets are committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -250,7 +251,7 @@ impl ConsumerContext for Printing {
             if let Err(error) = self.commit(consumer)
                 && !is_broken_pipe(&error)
             {
-                eprintln!("ottla: offsets were not committed before a rebalance: {error:#}");
+                eprint_line!("ottla: offsets were not committed before a rebalance: {error:#}");
             }
             // Whatever became of it: what is not ours any more is not ours to commit. The others stay, where
             // the group gives up no more than it must.

@@ -22,6 +22,7 @@ use rdkafka::{
 };
 
 use super::{Client, lines::LineFormat, stall, token};
+use crate::printable::eprint_line;
 
 /// Write lines from standard input to a topic.
 #[derive(Debug, clap::Args)]
@@ -81,7 +82,7 @@ impl ProducerContext for Deliveries {
             Err((error, message)) => {
                 // The first failures say why; a count says how many.
                 if self.0.failed.fetch_add(1, Ordering::Relaxed) < 5 {
-                    eprintln!(
+                    eprint_line!(
                         "ottla: a record for partition {} failed: {error}",
                         message.partition()
                     );
@@ -127,7 +128,7 @@ impl Produce {
             bail!("{failed} of {sent} records were not acknowledged");
         }
         if std::io::stderr().is_terminal() {
-            eprintln!("{sent} records acknowledged");
+            eprint_line!("{sent} records acknowledged");
         }
         Ok(ExitCode::SUCCESS)
     }

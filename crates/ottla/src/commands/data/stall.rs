@@ -8,6 +8,7 @@ use std::{
 
 use super::produce::Counts;
 use crate::commands::admin::{Target, full_disks_of_leaders};
+use crate::printable::eprint_line;
 
 /// After so long without an acknowledgement.
 const SILENT: Duration = Duration::from_secs(3);
@@ -28,6 +29,6 @@ pub(super) fn watch(counts: Arc<Counts>, target: Target, topic: String, partitio
         let full = full_disks_of_leaders(&target, &topic, partition).unwrap_or_default();
         let silence = format!("nothing was acknowledged for {} s, trying on", SILENT.as_secs());
         let told: Vec<String> = [silence].into_iter().chain(full).collect();
-        eprintln!("ottla: {}", told.join("; "));
+        eprint_line!("ottla: {}", told.join("; "));
     });
 }

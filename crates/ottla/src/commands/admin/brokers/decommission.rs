@@ -11,6 +11,7 @@ use protocol::grpc::v1::{
 
 use super::{Admin, answer, check};
 use crate::commands::admin::balance::{stuck_lines, stuck_replicas};
+use crate::printable::print_line;
 
 /// How often it is looked how far the broker is.
 const LOOK: Duration = Duration::from_secs(1);
@@ -73,13 +74,13 @@ pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<E
             break;
         }
         if told != Some(broker.replicas) {
-            println!("broker {id} still holds {} replicas", broker.replicas);
+            print_line!("broker {id} still holds {} replicas", broker.replicas);
             told = Some(broker.replicas);
         }
         let stuck = stuck_replicas(&mut client).await;
         let lines = stuck_lines(stuck.iter().filter(|stuck| stuck.broker_id == id));
         for line in lines.iter().filter(|line| !explained.contains(*line)) {
-            println!("{line}");
+            print_line!("{line}");
         }
         explained = lines;
         tokio::time::sleep(LOOK).await;
@@ -90,7 +91,7 @@ pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<E
                 .shutdown_broker(ShutdownBrokerRequest { broker_id: id })
                 .await,
         )?;
-        println!("broker {id} is empty, and is shutting down");
+        print_line!("broker {id} is empty, and is shutting down");
     }
     while find(&mut client, id).await?.is_some_and(|broker| !broker.fenced) {
         tokio::time::sleep(LOOK).await;
@@ -101,9 +102,9 @@ pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<E
             .error
             .as_ref(),
     )?;
-    println!("broker {id} is unregistered");
+    print_line!("broker {id} is unregistered");
     if is_voter {
-        println!(
+        print_line!(
             "node {id} is still a voter of the controller quorum: `ottla quorum remove {id}` removes it"
         );
     }

@@ -16,6 +16,8 @@ use gather::gather;
 use judge::judge;
 use report::{Report, Verdict};
 
+use crate::printable::eprint_line;
+
 /// The arguments of `ottla doctor`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Doctor {
@@ -35,7 +37,7 @@ impl Doctor {
         match self.examine() {
             Ok(report) => {
                 let text = if self.json {
-                    format!("{:#}", report.json())
+                    crate::printable::printable_json(&report.json())
                 } else {
                     report.to_string()
                 };
@@ -45,7 +47,7 @@ impl Doctor {
             }
             // Not the 1 of other commands, which here says that the cluster has a problem.
             Err(error) => {
-                eprintln!("ottla: {}", crate::sentence(&error));
+                eprint_line!("ottla: {}", crate::sentence(&error));
                 Verdict::Unknown.into()
             }
         }

@@ -12,6 +12,7 @@ use protocol::grpc::v1::{
 use serde_json::Value;
 
 use super::{Admin, Format, Target, answer, assigned, failure, incomplete, or_none, output::Rows};
+use crate::printable::eprint_line;
 
 /// Groups that are asked about at the same time: while a partition has no leader, each answer about it takes
 /// seconds.
@@ -113,7 +114,7 @@ impl Groups {
                 let mut code = ExitCode::SUCCESS;
                 for group in reply.groups {
                     if let Some(sentence) = failure(group.error.as_ref()) {
-                        eprintln!("ottla: {}: {sentence}", group.group_id);
+                        eprint_line!("ottla: {}: {sentence}", group.group_id);
                         code = ExitCode::FAILURE;
                     } else {
                         rows.push([group.group_id.into()]);
@@ -161,7 +162,7 @@ async fn describe(
                 continue;
             }
             if let Some(sentence) = failure(reply.error.as_ref()) {
-                eprintln!("ottla: {group_id}: {sentence}");
+                eprint_line!("ottla: {group_id}: {sentence}");
                 code = ExitCode::FAILURE;
             } else {
                 found.push(reply);

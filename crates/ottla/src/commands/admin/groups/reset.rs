@@ -8,6 +8,7 @@ use protocol::grpc::v1::{AssignedTopic, EarliestOffset, LatestOffset, ResetGroup
 
 use super::{Format, answer, failure};
 use crate::commands::admin::{Admin, check, moment, output::Rows};
+use crate::printable::eprint_line;
 
 /// Set what a group has committed. Says what it would do, unless told to --execute.
 #[derive(Debug, clap::Args)]
@@ -115,7 +116,7 @@ pub(super) async fn run(
     let mut code = ExitCode::SUCCESS;
     for offset in reply.offsets {
         if let Some(sentence) = failure(offset.error.as_ref()) {
-            eprintln!("ottla: {}-{}: {sentence}", offset.topic, offset.partition);
+            eprint_line!("ottla: {}-{}: {sentence}", offset.topic, offset.partition);
             code = ExitCode::FAILURE;
             continue;
         }
@@ -129,7 +130,7 @@ pub(super) async fn run(
     }
     rows.print(format);
     if !executed {
-        eprintln!("ottla: nothing was changed; add --execute to do it");
+        eprint_line!("ottla: nothing was changed; add --execute to do it");
     }
     Ok(code)
 }

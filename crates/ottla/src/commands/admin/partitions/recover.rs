@@ -11,6 +11,7 @@ use protocol::grpc::v1::{
 };
 
 use super::super::{Admin, Format, answer, check, confirm, failure, output::Rows};
+use crate::printable::{eprint_line, eprint_report};
 
 /// Which partitions are meant.
 #[derive(Debug, clap::Args)]
@@ -58,12 +59,12 @@ impl Recover {
     pub(super) async fn run(self, mut client: Admin, format: Format) -> anyhow::Result<ExitCode> {
         let cases = self.leaderless(&mut client).await?;
         if cases.is_empty() {
-            eprintln!("Every partition that is meant has a leader: there is nothing to recover.");
+            eprint_line!("Every partition that is meant has a leader: there is nothing to recover.");
             return Ok(ExitCode::SUCCESS);
         }
         let mut chosen = Vec::new();
         for case in &cases {
-            eprintln!("{}", case.tell());
+            eprint_report(&case.tell());
             chosen.extend(case.choice().map(|(leader, _)| PartitionRecovery {
                 topic: case.topic.clone(),
                 partition: case.description.partition,

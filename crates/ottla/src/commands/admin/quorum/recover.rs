@@ -17,6 +17,7 @@ use transport::NodeTls;
 
 use super::super::confirm;
 use crate::config::{Layers, NodeConfig};
+use crate::printable::{eprint_line, eprint_report, print_line};
 
 /// The controller to recover, and further places to look for metadata.
 #[derive(Debug, clap::Args)]
@@ -89,7 +90,7 @@ impl Recover {
         for directory in node.broker.iter().flat_map(|broker| &broker.log_dirs) {
             match read_stored_metadata(directory) {
                 Ok(stored) => known.stored.extend(stored.map(|image| (own, Arc::new(image)))),
-                Err(error) => eprintln!(
+                Err(error) => eprint_line!(
                     "warning: the metadata in {} cannot be read: {error}",
                     directory.display()
                 ),
@@ -104,7 +105,7 @@ impl Recover {
                 .brokers
                 .extend(found.into_iter().map(|(id, address)| (Some(id), address))),
             // The lock on the log proves that the controller is stopped, and the log names brokers.
-            Err(error) if survivor.has_log() => eprintln!("warning: cannot listen for brokers: {error:#}"),
+            Err(error) if survivor.has_log() => eprint_line!("warning: cannot listen for brokers: {error:#}"),
             Err(error) => {
                 return Err(error.context(format!(
                     "cannot listen for brokers. Stop controller {own} if it runs"
@@ -114,17 +115,17 @@ impl Recover {
 
         let survey = survivor.survey(known).await;
         let plan = survivor.plan(&survey, self.from_broker.map(BrokerId));
-        eprint!("{}", report::nodes(&survey, plan.as_ref().ok()));
+        eprint_report(&report::nodes(&survey, plan.as_ref().ok()));
         let plan = plan?;
-        eprintln!("{}", report::consequences(own, &survey, &plan));
+        eprint_report(&report::consequences(own, &survey, &plan));
         confirm(self.yes)?;
         let kept = survivor.recover(&survey, plan).await?;
-        println!(
+        print_line!(
             "controller {own} is a quorum of its own. Start it and the brokers; it becomes active once they have accepted the \
              recovery. Then format other controllers with --no-initial-controllers and add them: ottla quorum add HOST:PORT"
         );
         if let Some(kept) = kept {
-            println!("The previous metadata log is kept in {}", kept.display());
+            print_line!("The previous metadata log is kept in {}", kept.display());
         }
         Ok(ExitCode::SUCCESS)
     }
