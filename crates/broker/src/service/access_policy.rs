@@ -50,7 +50,7 @@ impl Service {
                     (Mechanism::Scram(scram), _) => mechanisms.extend([*scram]),
                     (Mechanism::Plain, None) => mechanisms.extend(ScramMechanism::ALL),
                     (Mechanism::Plain, Some(users)) => {
-                        others.extend(users.keys().map(|user| Principal::user(user)))
+                        others.extend(users.keys().map(|user| Principal::user(user)));
                     }
                     (Mechanism::OAuthBearer, _) => {
                         policy.accepts_tokens = true;

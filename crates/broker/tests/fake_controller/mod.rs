@@ -354,8 +354,8 @@ impl Controller for Services {
 
     async fn prepare_shutdown(
         &self,
-        _: Request<protocol::grpc::v1::PrepareShutdownRequest>,
-    ) -> Result<Response<protocol::grpc::v1::PrepareShutdownReply>, Status> {
+        _: Request<PrepareShutdownRequest>,
+    ) -> Result<Response<PrepareShutdownReply>, Status> {
         Err(Status::unimplemented("not in these tests"))
     }
 

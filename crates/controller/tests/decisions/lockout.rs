@@ -71,13 +71,13 @@ impl Secured {
 
     /// Deletes the ACLs of each user; `None` matches everybody's.
     fn delete(&mut self, users: &[Option<&str>]) -> Vec<ErrorCode> {
-        let filter = |user: &Option<&str>| AclFilter {
+        let filter = |user: Option<&str>| AclFilter {
             pattern_type: 1,
             principal: user.map(|user| format!("User:{user}")),
             ..AclFilter::default()
         };
         let request = DeleteAclsRequest {
-            filters: users.iter().map(filter).collect(),
+            filters: users.iter().copied().map(filter).collect(),
             timeout_ms: 0,
             policy: Some(self.policy.clone()),
         };

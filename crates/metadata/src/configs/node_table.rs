@@ -855,14 +855,6 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
          the internal listener. `accept`: the node takes both kinds of connections and makes plain ones. `dial`: it \
          makes connections with TLS. `require`: it serves nodes that show a certificate, and no others.",
     ),
-    fixed(
-        "ottla.metrics.names.public",
-        ConfigKind::Boolean,
-        Some("false"),
-        Valid::Any,
-        "Whether every caller of `/metrics` gets the series that name topics and groups. If it is `false` and there is an \
-         authorizer, those series need Describe on the cluster.",
-    ),
     agreed(
         "ottla.internal.topic.deletion.enable",
         ConfigKind::Boolean,
@@ -870,6 +862,14 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         Valid::Any,
         "Whether `__consumer_offsets` and `__transaction_state` may be deleted, which loses all committed offsets or \
          all transaction state. Read by the active controller.",
+    ),
+    fixed(
+        "ottla.metrics.names.public",
+        ConfigKind::Boolean,
+        Some("false"),
+        Valid::Any,
+        "Whether every caller of `/metrics` gets the series that name topics and groups. If it is `false` and there is an \
+         authorizer, those series need Describe on the cluster.",
     ),
     agreed(
         "ottla.replica.recovery.delay.ms",
