@@ -2,6 +2,8 @@
 //!
 //! `gather` does all I/O and yields an `Observation`; `judge` is a pure function from that to a `Report`.
 
+#[cfg(test)]
+mod advice_tests;
 mod gather;
 mod judge;
 mod observation;
@@ -13,6 +15,8 @@ use super::bootstrap::{Bootstrap, block_on};
 use gather::gather;
 use judge::judge;
 use report::{Report, Verdict};
+
+use crate::printable::eprint_line;
 
 /// The arguments of `ottla doctor`.
 #[derive(Debug, clap::Args)]
@@ -33,7 +37,7 @@ impl Doctor {
         match self.examine() {
             Ok(report) => {
                 let text = if self.json {
-                    format!("{:#}", report.json())
+                    crate::printable::printable_json(&report.json())
                 } else {
                     report.to_string()
                 };
@@ -43,7 +47,7 @@ impl Doctor {
             }
             // Not the 1 of other commands, which here says that the cluster has a problem.
             Err(error) => {
-                eprintln!("ottla: {}", crate::sentence(&error));
+                eprint_line!("ottla: {}", crate::sentence(&error));
                 Verdict::Unknown.into()
             }
         }
