@@ -37,37 +37,42 @@ pub(crate) struct Certificates {
 
 #[derive(Debug, clap::Subcommand)]
 enum CertificatesCommand {
-    /// Make an authority: ca.pem for everybody, and ca.key, which makes members of the cluster.
+    /// Create a certificate authority (CA): the public ca.pem, and the secret ca.key that signs certificates.
+    #[command(after_help = "Example:\n  ottla certificates create-authority --authority ca")]
     CreateAuthority {
-        /// The folder for its files.
+        /// The directory for the CA's files.
         #[arg(long, value_name = "DIR")]
         authority: PathBuf,
-        /// For how many days its certificate holds.
+        /// The CA certificate's validity in days.
         #[arg(long, default_value_t = AUTHORITY_DAYS, value_name = "DAYS")]
         days: u32,
     },
-    /// Issue a certificate, with its key in the same file, as `ssl.keystore.location` takes it.
+    /// Issue a certificate and its key in one PEM file, for use as `ssl.keystore.location`.
+    #[command(
+        after_help = "Example:\n  ottla certificates issue --authority ca --node 1 --host broker-1 --out node-1.pem"
+    )]
     Issue {
-        /// The authority's folder.
+        /// The CA's directory.
         #[arg(long, value_name = "DIR")]
         authority: PathBuf,
-        /// The file for key and certificate. One that is there is replaced: nodes that run take the new one.
+        /// The output file for the key and certificate. An existing file is replaced, and running nodes reload it.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
-        /// The node that it is for, by its node.id.
+        /// Issue the certificate for the node with this node.id.
         #[arg(long, value_name = "ID", required_unless_present = "name")]
         node: Option<i32>,
-        /// The client that it is for: an ACL calls it User:CN=NAME.
+        /// Issue the certificate for this client. Its principal is User:CN=NAME.
         #[arg(long, conflicts_with = "node")]
         name: Option<String>,
-        /// A host name or address at which others connect to it; can be given several times.
+        /// A host name or IP address to include in the certificate. May be repeated.
         #[arg(long = "host", value_name = "HOST")]
         hosts: Vec<String>,
-        /// For how many days it holds.
+        /// The certificate's validity in days.
         #[arg(long, default_value_t = VALID_DAYS, value_name = "DAYS")]
         days: u32,
     },
-    /// Show whom a certificate is for, as ACLs and super.users call it.
+    /// Show a certificate's principal, as used in ACLs and super.users.
+    #[command(after_help = "Example:\n  ottla certificates show node-1.pem")]
     Show {
         /// A PEM file with a certificate.
         file: PathBuf,

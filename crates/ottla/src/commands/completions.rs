@@ -14,7 +14,7 @@ Examples:
   ottla completions zsh > \"${fpath[1]}/_ottla\"
   ottla completions fish > ~/.config/fish/completions/ottla.fish")]
 pub(crate) struct Completions {
-    /// The shell that reads the script.
+    /// The shell to generate the script for.
     shell: Shell,
 }
 

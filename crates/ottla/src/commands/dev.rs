@@ -16,10 +16,10 @@ use crate::{
 /// Run a whole cluster in one process, without any configuration.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Dev {
-    /// Where data is kept; formatted at the first start.
+    /// The data directory. It is formatted on the first start.
     #[arg(long, default_value = "ottla-dev", value_name = "DIR")]
     data: PathBuf,
-    /// The client port; the internal ports lie 10,000 and 10,100 above it.
+    /// The client port. The internal ports are this port plus 10,000 and plus 10,100.
     #[arg(long, default_value_t = 9092)]
     port: u16,
     /// Set a configuration key.

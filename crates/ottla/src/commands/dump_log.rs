@@ -13,19 +13,19 @@ use storage::dump::{DumpOptions, dump_segment};
 /// in them is not as it should be.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DumpLog {
-    /// The files.
+    /// The segment or index files to print.
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// A line for each record.
+    /// Print a line for each record.
     #[arg(long)]
     deep_iteration: bool,
-    /// Each record's key and value too.
+    /// Also print each record's key and value.
     #[arg(long)]
     print_data_log: bool,
-    /// Only the index entries that do not fit the log.
+    /// Print only the index entries that do not match the log.
     #[arg(long)]
     verify_index_only: bool,
-    /// End after so many bytes of a `.log` file.
+    /// Stop after this many bytes of a `.log` file.
     #[arg(long)]
     max_bytes: Option<u64>,
 }

@@ -23,8 +23,9 @@ struct FirstUser {
 /// The users that a cluster is born with.
 #[derive(Debug, clap::Args)]
 pub(super) struct FirstUsers {
-    /// A first user of a new cluster, as SCRAM-SHA-256=[name=admin,password=SECRET]; or with salt, saltedpassword and
-    /// iterations. All controllers must have the same: the one that founds the cluster writes its own into the metadata.
+    /// An initial SCRAM user for a new cluster, as SCRAM-SHA-256=[name=admin,password=SECRET], or with salt,
+    /// saltedpassword and iterations. Use the same value on all controllers: the one that bootstraps the cluster writes
+    /// its users to the metadata.
     #[arg(long, value_name = "MECHANISM=[...]", value_parser = StringValueParser::new().map(Secret::new))]
     add_scram: Vec<Secret>,
 }

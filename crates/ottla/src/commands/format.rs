@@ -13,7 +13,7 @@ use crate::printable::print_line;
 /// Write the identity of a cluster and a node into its log directories, once, before the first start.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Format {
-    /// The id that every node of the cluster is formatted with; `ottla random-cluster-id` makes one.
+    /// The cluster id, identical on every node. Generate one with `ottla random-cluster-id`.
     #[arg(long, short = 't', allow_hyphen_values = true)]
     cluster_id: String,
     /// The node's properties file.
@@ -22,10 +22,10 @@ pub(crate) struct Format {
     /// Override a key of the file.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
-    /// Leave directories alone that are formatted for this node and cluster already.
+    /// Skip directories that are already formatted for this node and cluster.
     #[arg(long)]
     ignore_formatted: bool,
-    /// The controller is to be added to a quorum that works already (`ottla quorum add`), and never founds one.
+    /// Format a controller that will join an existing quorum (`ottla quorum add`) and never bootstraps a new one.
     #[arg(long, env = "OTTLA_NO_INITIAL_CONTROLLERS")]
     no_initial_controllers: bool,
     #[command(flatten)]

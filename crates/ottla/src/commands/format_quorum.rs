@@ -35,12 +35,12 @@ pub(crate) struct FormatQuorum {
     /// The new cluster's id; a random one by default.
     #[arg(long, short = 't', allow_hyphen_values = true)]
     cluster_id: Option<String>,
-    /// Make certificates too, in this folder: ca.pem and ca.key of an authority, and node-ID.pem for every controller.
-    /// What is there stays as it is.
+    /// Also create certificates in this directory: the CA's ca.pem and ca.key, and node-ID.pem for every controller.
+    /// Existing files are kept.
     #[arg(long, value_name = "DIR")]
     certificates: Option<PathBuf>,
-    /// A node whose certificate is to be made, and where others connect to it, such as 1=broker-1,10.0.0.1. Those that
-    /// are not named are found on this machine alone.
+    /// A node to issue a certificate for, with its host names, such as 1=broker-1,10.0.0.1. Certificates of controllers
+    /// that are not listed are valid only for the local machine.
     #[arg(long = "member", value_name = "NODE=HOST[,HOST]", requires = "certificates")]
     members: Vec<Member>,
     #[command(flatten)]

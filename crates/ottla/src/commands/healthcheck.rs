@@ -24,13 +24,13 @@ pub(crate) struct Healthcheck {
     /// Client ports as host:port,host:port. The first one is checked, because each node answers only for itself.
     #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER", default_value = "localhost:9092")]
     bootstrap_server: String,
-    /// Ask whether the process lives instead of whether it is ready.
+    /// Check liveness instead of readiness.
     #[arg(long)]
     live: bool,
-    /// How long to wait for the answer, in milliseconds.
+    /// The response timeout in milliseconds.
     #[arg(long, default_value_t = 2000, value_name = "MS")]
     timeout: u64,
-    /// Keep asking for so many milliseconds, until the answer is yes.
+    /// Retry for up to this many milliseconds until the check succeeds.
     #[arg(long, default_value_t = 0, value_name = "MS")]
     wait: u64,
 }

@@ -8,7 +8,7 @@ use clap::CommandFactory;
 /// Arguments of `ottla man-pages`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ManPages {
-    /// Where the pages go, such as /usr/local/share/man/man1; created if it is missing.
+    /// The output directory, such as /usr/local/share/man/man1. It is created if missing.
     directory: PathBuf,
 }
 

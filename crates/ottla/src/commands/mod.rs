@@ -10,6 +10,8 @@ mod first_users;
 mod format;
 mod format_quorum;
 mod healthcheck;
+#[cfg(test)]
+mod help_tests;
 mod man_pages;
 mod passwords;
 mod server;
@@ -20,66 +22,79 @@ use protocol::ClusterId;
 
 use crate::printable::print_line;
 
-/// What `ottla` can do.
+/// The subcommands of `ottla`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Write the identity of a cluster and a node into its log directories, once, before the first start.
+    /// Format a node's log directories with the cluster id and node id. Run it once, before the first start.
+    #[command(after_help = "Example:\n  ottla format --cluster-id MkU3OEVBNTcwNTJENDM2Qg --config node.properties")]
     Format(format::Format),
     /// Format the directories of all controllers of a new cluster, once.
+    #[command(after_help = "Example:\n  ottla format-quorum 101=/data/101 102=/data/102 103=/data/103")]
     FormatQuorum(format_quorum::FormatQuorum),
-    /// Make a certificate authority for a cluster, and certificates for its nodes and clients.
+    /// Create a certificate authority, and issue certificates for nodes and clients.
     Certificates(certificates::Certificates),
-    /// Print a fresh cluster id for `ottla format`.
+    /// Print a new cluster id for `ottla format`.
+    #[command(after_help = "Example:\n  ottla random-cluster-id")]
     RandomClusterId,
-    /// Run a node: a controller, a broker or both, as its configuration says.
+    /// Run a node as a controller, a broker or both, according to its configuration.
+    #[command(after_help = "Example:\n  ottla server --config node.properties")]
     Server(server::Server),
     /// Run a whole cluster in one process, without any configuration.
+    #[command(after_help = "Example:\n  ottla dev --data /tmp/ottla-dev --set num.partitions=3")]
     Dev(dev::Dev),
     /// Create, list, describe and delete topics.
     Topics(admin::Topics),
-    /// List and describe consumer groups, see how far they lag, set their offsets, delete them.
+    /// List, describe and delete consumer groups, show their lag, and reset their offsets.
     Groups(admin::Groups),
-    /// List and describe transactions, find those that hang, abort one.
+    /// List, describe and abort transactions, and find hanging ones.
     Transactions(admin::Transactions),
     /// Describe and alter configurations.
     Configs(admin::Configs),
-    /// See, add and remove ACLs, and ask who may do what.
+    /// List, add and remove ACLs, and explain authorization decisions.
     Acls(admin::Acls),
-    /// See who can log in with a password, and give or take one.
+    /// List SCRAM users, and set or remove their passwords.
     Users(admin::Users),
-    /// See, set and remove quotas: how much users, clients and addresses may ask of each broker.
+    /// List, set and remove quotas for users, clients and IP addresses.
     Quotas(admin::Quotas),
     /// Show the nodes of the cluster.
     Cluster(admin::Cluster),
-    /// Find out what is wrong with a cluster, or with the connection to it, and what to do.
+    /// Diagnose problems with a cluster or the connection to it, and suggest fixes.
     ///
-    /// Exit code 0: no problem was found. 1: there is a problem. 2: none was found, but not everything could be checked.
+    /// Exit code 0: no problem was found. 1: there is a problem. 2: none was found, but not everything could be
+    /// checked.
+    #[command(after_help = "Example:\n  ottla doctor --bootstrap-server broker-1:9092")]
     Doctor(admin::Doctor),
     /// Watch health, nodes, topics and consumer groups in the terminal.
+    #[command(after_help = "Example:\n  ottla top --interval 5")]
     Top(admin::Top),
-    /// List brokers, see what their disks hold, stop one in order, forget one that is gone.
+    /// List, describe, drain, shut down, decommission and unregister brokers.
     Brokers(admin::Brokers),
-    /// Show and change the feature levels that the cluster's nodes have agreed on.
+    /// Show and change the cluster's finalized feature levels.
     Features(admin::Features),
     /// Show the controllers, and add, remove and replace them while the cluster runs.
     Quorum(admin::Quorum),
     /// Elect the leaders of partitions.
     Leaders(admin::Leaders),
-    /// Move replicas to other brokers, see how far that is, recover partitions that have lost theirs.
+    /// Reassign partitions, show reassignment progress, and recover offline partitions.
     Partitions(admin::Partitions),
-    /// See which replicas the cluster moves by itself, and why.
+    /// Show which replicas the automatic balancer is moving, and why.
     Balance(admin::Balance),
     /// Write lines from standard input to a topic.
+    #[command(after_help = "Example:\n  ottla produce orders --key-separator : < orders.txt")]
     Produce(data::Produce),
     /// Print the records of a topic as lines.
+    #[command(after_help = "Example:\n  ottla consume orders --from-beginning --exit")]
     Consume(data::Consume),
     /// Print segment files of a log.
+    #[command(after_help = "Example:\n  ottla dump-log --print-data-log orders-0/00000000000000000000.log")]
     DumpLog(dump_log::DumpLog),
-    /// Ask a node whether it is ready.
+    /// Check whether a node is ready.
+    #[command(after_help = "Example:\n  ottla healthcheck --address localhost:9092 --wait 30000")]
     Healthcheck(healthcheck::Healthcheck),
-    /// Print a script that completes this command line in a shell.
+    /// Print a shell completion script.
     Completions(completions::Completions),
     /// Write a manual page for every command into a directory.
+    #[command(after_help = "Example:\n  ottla man-pages /usr/local/share/man/man1")]
     ManPages(man_pages::ManPages),
 }
 

@@ -22,53 +22,60 @@ pub(crate) struct Acls {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// List ACLs. Of a resource: all that are about it, those for prefixes of its name and for `*` too.
+    /// List ACLs. For a resource, this includes the prefixed and `*` ACLs that match it.
+    #[command(after_help = "Example:\n  ottla acls list --topic orders")]
     List {
         #[command(flatten)]
         resource: Resource,
         #[command(flatten)]
         who: Filter,
     },
-    /// Allow or deny something.
+    /// Add ACLs that allow or deny operations.
     ///
-    /// The first ACL about a resource shuts everybody out whom none allows it.
+    /// Once a resource has an ACL, principals without a matching ALLOW are denied.
+    #[command(
+        after_help = "Example:\n  ottla acls add --principal User:alice --operation read --topic orders --group billing"
+    )]
     Add {
-        /// Whom, such as User:alice; User:* is everybody.
+        /// The principal, such as User:alice. User:* matches every user.
         #[arg(long = "principal", value_name = "PRINCIPAL", required = true)]
         principals: Vec<String>,
-        /// What: all, read, write, create, delete, alter, describe, describe-configs, alter-configs, idempotent-write.
+        /// The operation: all, read, write, create, delete, alter, describe, describe-configs, alter-configs,
+        /// idempotent-write.
         #[arg(long = "operation", value_name = "OPERATION", required = true)]
         operations: Vec<String>,
         #[command(flatten)]
         resources: Resources,
-        /// Only from this address, or this network, such as 10.0.0.0/8.
+        /// Match only clients at this IP address or in this network, such as 10.0.0.0/8.
         #[arg(long, default_value = "*")]
         host: String,
-        /// Deny it, whatever other ACLs allow.
+        /// Add a DENY ACL, which takes precedence over any ALLOW.
         #[arg(long)]
         deny: bool,
     },
-    /// Remove every ACL that has all of this in common.
+    /// Remove all ACLs that match these filters.
+    #[command(after_help = "Example:\n  ottla acls remove --principal User:alice --topic orders")]
     Remove {
         #[command(flatten)]
         resource: Resource,
-        /// The name is that of an ACL for all names that begin so.
+        /// Match ACLs that use the resource name as a prefix.
         #[arg(long)]
         prefixed: bool,
         #[command(flatten)]
         who: Filter,
     },
-    /// Say whether somebody may do something, and by which ACL.
+    /// Show whether a principal may perform an operation, and which ACL decides it.
+    #[command(after_help = "Example:\n  ottla acls explain --principal User:alice --operation write --topic orders")]
     Explain {
-        /// Who, such as User:alice.
+        /// The principal, such as User:alice.
         #[arg(long)]
         principal: String,
-        /// What.
+        /// The operation, such as read or write.
         #[arg(long)]
         operation: String,
         #[command(flatten)]
         resource: Resource,
-        /// From which address.
+        /// The client's IP address.
         #[arg(long, default_value = "127.0.0.1")]
         host: String,
     },
@@ -107,7 +114,7 @@ struct Resources {
     /// The cluster as a whole.
     #[arg(long)]
     cluster: bool,
-    /// Everything whose name begins so.
+    /// Treat the resource names as prefixes.
     #[arg(long)]
     prefixed: bool,
 }
@@ -118,10 +125,10 @@ struct Filter {
     /// Only for this principal, such as User:alice.
     #[arg(long)]
     principal: Option<String>,
-    /// Only about this operation.
+    /// Only for this operation.
     #[arg(long)]
     operation: Option<String>,
-    /// Only for this host, as the ACL has it.
+    /// Only for this host, exactly as written in the ACL.
     #[arg(long)]
     host: Option<String>,
 }

@@ -22,7 +22,8 @@ pub(crate) struct Balance {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Show brokers that are away or drained, what is being moved, and what cannot be.
+    /// Show brokers that are down or drained, replica moves in progress, and moves that are blocked.
+    #[command(after_help = "Example:\n  ottla balance status")]
     Status,
 }
 

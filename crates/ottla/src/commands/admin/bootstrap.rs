@@ -23,8 +23,8 @@ pub(super) struct Bootstrap {
     /// Client ports of one or more brokers, as host:port,host:port.
     #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER", default_value = "localhost:9092")]
     bootstrap_server: String,
-    /// How a secured cluster is reached: a file with the client properties of Kafka's tools, such as security.protocol,
-    /// ssl.truststore.location, sasl.mechanism and sasl.jaas.config.
+    /// A client properties file for a secured cluster, as used by Kafka's tools (security.protocol,
+    /// ssl.truststore.location, sasl.mechanism, sasl.jaas.config).
     #[arg(long, value_name = "FILE", env = "OTTLA_COMMAND_CONFIG")]
     command_config: Option<PathBuf>,
 }

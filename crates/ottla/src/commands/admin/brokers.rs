@@ -25,40 +25,49 @@ pub(crate) struct Brokers {
 #[derive(Debug, clap::Subcommand)]
 enum Action {
     /// List registered brokers.
+    #[command(after_help = "Example:\n  ottla brokers list")]
     List,
-    /// Show the log directories of brokers, and the replicas that lie aside in them.
+    /// Show brokers' log directories and the stray replicas in them.
+    #[command(after_help = "Example:\n  ottla brokers describe 1 2")]
     Describe {
-        /// The brokers' node ids; none: all that are registered.
+        /// The brokers' node ids. Default: all registered brokers.
         ids: Vec<i32>,
     },
-    /// Remove, for good, a replica that lies aside.
-    RemoveAside {
+    /// Permanently delete a stray replica.
+    #[command(alias = "remove-aside")]
+    #[command(after_help = "Example:\n  ottla brokers remove-stray 2 orders-3.5756bbddd231463eb912e3b3f7e5ca4c-stray")]
+    RemoveStray {
         /// The broker's node id.
         id: i32,
-        /// The directory's name, all of it, as `ottla brokers describe` shows it.
+        /// The full directory name, as shown by `ottla brokers describe`.
         name: String,
     },
-    /// Have a broker hand all its replicas to others, and get no new ones.
+    /// Move all replicas off a broker, and stop assigning new ones to it.
+    #[command(after_help = "Example:\n  ottla brokers drain 3")]
     Drain {
         /// The broker's node id.
         id: i32,
     },
-    /// Let a drained broker take part again.
+    /// Allow replicas on a drained broker again.
+    #[command(after_help = "Example:\n  ottla brokers resume 3")]
     Resume {
         /// The broker's node id.
         id: i32,
     },
-    /// Drain a broker, wait until it is empty, stop it and forget it. Run it again where it was interrupted.
+    /// Drain a broker, wait until it is empty, shut it down and unregister it. If interrupted, run it again.
+    #[command(after_help = "Example:\n  ottla brokers decommission 3")]
     Decommission {
         /// The broker's node id.
         id: i32,
     },
-    /// Stop a broker in order: others lead its partitions first.
+    /// Perform a controlled shutdown: move partition leadership to other brokers, then stop the broker.
+    #[command(after_help = "Example:\n  ottla brokers shutdown 3")]
     Shutdown {
         /// The broker's node id.
         id: i32,
     },
-    /// Forget a broker that is gone for good; it must be fenced.
+    /// Unregister a broker that is permanently gone. It must be fenced.
+    #[command(after_help = "Example:\n  ottla brokers unregister 3")]
     Unregister {
         /// The broker's node id.
         id: i32,
@@ -96,7 +105,7 @@ impl Brokers {
             Action::Describe { ids } => self
                 .target
                 .run(async |client| describe(client, ids, format).await),
-            Action::RemoveAside { id, name } => self.target.run(async |mut client| {
+            Action::RemoveStray { id, name } => self.target.run(async |mut client| {
                 let request = RemoveAsideReplicaRequest {
                     broker_id: id,
                     name: name.clone(),
@@ -189,7 +198,7 @@ async fn describe(mut client: Admin, ids: Vec<i32>, format: Format) -> anyhow::R
     if let Some((id, name)) = aside {
         eprint_line!(
             "What lies aside is kept until its topic is deleted, and taken back where the metadata asks for it. To \
-             remove it for good, one by one: ottla brokers remove-aside {id} {name}"
+             remove it for good, one by one: ottla brokers remove-stray {id} {name}"
         );
     }
     Ok(code)

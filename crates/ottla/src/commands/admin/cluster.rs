@@ -17,7 +17,8 @@ pub(crate) struct Cluster {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Show controllers and brokers, the active controller, and how far each controller is behind.
+    /// Show the controllers and brokers, the active controller, and each controller's lag.
+    #[command(after_help = "Example:\n  ottla cluster describe --bootstrap-server broker-1:9092")]
     Describe,
 }
 

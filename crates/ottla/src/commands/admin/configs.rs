@@ -27,7 +27,7 @@ struct Resource {
     /// A broker, by its node id.
     #[arg(long)]
     broker: Option<i32>,
-    /// The default of all brokers.
+    /// The cluster-wide default for all brokers.
     #[arg(long)]
     cluster: bool,
     /// A consumer group.
@@ -51,6 +51,7 @@ impl Resource {
 #[derive(Debug, clap::Subcommand)]
 enum Action {
     /// Show every key, its value and where the value comes from.
+    #[command(after_help = "Example:\n  ottla configs describe --topic orders --changed")]
     Describe {
         #[command(flatten)]
         resource: Resource,
@@ -58,17 +59,18 @@ enum Action {
         #[arg(long)]
         changed: bool,
     },
-    /// Set and delete keys. They take effect at once.
+    /// Set and delete configuration keys. Changes take effect immediately.
+    #[command(after_help = "Example:\n  ottla configs alter --topic orders --set retention.ms=86400000")]
     Alter {
         #[command(flatten)]
         resource: Resource,
         /// Set a key.
         #[arg(long = "set", value_name = "KEY=VALUE")]
         set: Vec<String>,
-        /// Give a key its default back.
+        /// Reset a key to its default.
         #[arg(long = "delete", value_name = "KEY")]
         delete: Vec<String>,
-        /// Say whether it would be accepted, and do nothing.
+        /// Validate the change without applying it.
         #[arg(long)]
         dry_run: bool,
     },

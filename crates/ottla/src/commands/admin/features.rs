@@ -19,24 +19,27 @@ pub(crate) struct Features {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Show which levels are finalized, and which this broker's version knows.
+    /// Show the finalized feature levels and the levels that this broker supports.
+    #[command(after_help = "Example:\n  ottla features describe")]
     Describe,
-    /// Finalize levels, the highest that the broker knows where none is named. There is no way back, but for
-    /// transaction.version.
+    /// Finalize feature levels, by default the highest that the broker supports. Only transaction.version can be
+    /// downgraded afterwards.
+    #[command(after_help = "Example:\n  ottla features upgrade --dry-run")]
     Upgrade {
-        /// Only these, as NAME=LEVEL: metadata.version=2.
+        /// Upgrade only this feature, such as metadata.version=2. May be repeated.
         #[arg(long = "feature", value_name = "NAME=LEVEL")]
         features: Vec<String>,
-        /// Say whether it would be done, and change nothing.
+        /// Validate the upgrade without applying it.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Go back to a lower level of a feature that allows it: transaction.version.
+    /// Lower a feature level. Only transaction.version supports this.
+    #[command(after_help = "Example:\n  ottla features downgrade --feature transaction.version=0")]
     Downgrade {
-        /// Which, as NAME=LEVEL: transaction.version=0.
+        /// The feature and its new level, such as transaction.version=0.
         #[arg(long = "feature", value_name = "NAME=LEVEL", required = true)]
         features: Vec<String>,
-        /// Say whether it would be done, and change nothing.
+        /// Validate the downgrade without applying it.
         #[arg(long)]
         dry_run: bool,
     },

@@ -18,7 +18,8 @@ pub(crate) struct Leaders {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Have the preferred replicas lead again or, with --unclean, any replica where no other can.
+    /// Run a preferred leader election, or an unclean election with --unclean.
+    #[command(after_help = "Example:\n  ottla leaders elect --topic orders")]
     Elect {
         /// Only this topic's partitions.
         #[arg(long)]
@@ -26,7 +27,8 @@ enum Action {
         /// Only these partitions of the topic.
         #[arg(long = "partition", requires = "topic")]
         partitions: Vec<i32>,
-        /// Elect any living replica where no in-sync one lives. What only the dead ones have is lost.
+        /// Elect any live replica if no in-sync replica is available. Records that only the offline replicas have are
+        /// lost.
         #[arg(long, requires = "topic")]
         unclean: bool,
     },

@@ -65,7 +65,7 @@ pub(crate) use users::Users;
 /// Whom to ask, and how to print the answer.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Target {
-    /// Client ports of one or more brokers, as host:port,host:port; any of them will do.
+    /// Client ports of one or more brokers, as host:port,host:port. The first reachable one is used.
     #[arg(
         long,
         env = "OTTLA_BOOTSTRAP_SERVER",
@@ -73,11 +73,11 @@ pub(crate) struct Target {
         global = true
     )]
     pub(crate) bootstrap_server: String,
-    /// Tables for people, JSON for programs.
+    /// The output format.
     #[arg(long, value_enum, default_value_t = Format::Table, global = true)]
     pub(crate) output: Format,
-    /// How a secured cluster is reached: a file with the client properties of Kafka's tools, such as security.protocol,
-    /// ssl.truststore.location, sasl.mechanism and sasl.jaas.config.
+    /// A client properties file for a secured cluster, as used by Kafka's tools (security.protocol,
+    /// ssl.truststore.location, sasl.mechanism, sasl.jaas.config).
     #[arg(long, value_name = "FILE", env = "OTTLA_COMMAND_CONFIG", global = true)]
     pub(crate) command_config: Option<PathBuf>,
 }

@@ -12,7 +12,7 @@ use crate::printable::{printable, printable_json};
 pub(crate) enum Format {
     /// A table with headings.
     Table,
-    /// A JSON array with one object a row.
+    /// A JSON array with one object per row.
     Json,
 }
 

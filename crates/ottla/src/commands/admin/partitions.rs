@@ -30,7 +30,8 @@ pub(crate) struct Partitions {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// Give partitions other replicas: one by --topic, --partition and --to, or many by a plan.
+    /// Reassign one partition with --topic, --partition and --to, or several with --plan.
+    #[command(after_help = "Example:\n  ottla partitions reassign --topic orders --partition 0 --to 2,3,4")]
     Reassign {
         /// The partition's topic.
         #[arg(long, requires_all = ["partition", "to"], conflicts_with = "plan")]
@@ -38,40 +39,44 @@ enum Action {
         /// The partition.
         #[arg(long, requires = "topic")]
         partition: Option<i32>,
-        /// The brokers that are to hold it, the preferred leader first.
+        /// The brokers for the new replicas, with the preferred leader first.
         #[arg(long, value_name = "ID,ID…", value_delimiter = ',', requires = "topic")]
         to: Vec<i32>,
-        /// A file as kafka-reassign-partitions takes it.
+        /// A reassignment JSON file in the format of kafka-reassign-partitions.
         #[arg(long, value_name = "FILE", required_unless_present = "topic")]
         plan: Option<PathBuf>,
     },
-    /// Show what is being moved: how much is copied, how fast, and how long it will take.
+    /// Show reassignments in progress: data copied, transfer rate and estimated time left.
+    #[command(after_help = "Example:\n  ottla partitions status orders")]
     Status {
         /// Only these topics.
         topics: Vec<String>,
     },
-    /// Go back to the replicas from before.
+    /// Cancel reassignments and restore the original replicas.
+    #[command(after_help = "Example:\n  ottla partitions cancel orders --partition 0")]
     Cancel {
-        /// The topic; without --partition, all its partitions that are being moved.
+        /// The topic. Without --partition, all of its reassignments are cancelled.
         #[arg(required_unless_present = "all")]
         topic: Option<String>,
         /// The partition.
         #[arg(long, requires = "topic")]
         partition: Option<i32>,
-        /// Everything that is being moved.
+        /// Cancel all reassignments.
         #[arg(long, conflicts_with = "topic")]
         all: bool,
     },
-    /// Let the cluster move replicas again that were placed with `reassign` or `cancel`.
+    /// Let the balancer move replicas that were pinned by `reassign` or `cancel`.
+    #[command(after_help = "Example:\n  ottla partitions unpin orders")]
     Unpin {
-        /// The topic; without --partition, all its partitions.
+        /// The topic. Without --partition, all of its partitions are unpinned.
         topic: String,
         /// The partition.
         #[arg(long)]
         partition: Option<i32>,
     },
-    /// Have partitions led again whose replicas with every record are gone for good: by the one that has most. Says first
-    /// what may be lost.
+    /// Recover offline partitions whose complete replicas are permanently lost, by electing the most complete remaining
+    /// replica. Shows the possible data loss first.
+    #[command(after_help = "Example:\n  ottla partitions recover orders --partition 0")]
     Recover(recover::Recover),
 }
 

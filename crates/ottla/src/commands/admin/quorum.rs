@@ -27,36 +27,42 @@ pub(crate) struct Quorum {
 enum Action {
     #[command(flatten)]
     Online(Online),
-    /// Make one controller a new quorum, when most or all are lost for good. Run it on that controller's machine, while it is
-    /// stopped and the brokers run. It shows what may be lost and asks for confirmation.
+    /// Form a new quorum from one controller after a majority of the controllers is permanently lost. Run it on that
+    /// controller's machine, with the controller stopped and the brokers running. It shows the possible data loss and
+    /// asks for confirmation.
+    #[command(after_help = "Example:\n  ottla quorum recover --config controller.properties")]
     Recover(recover::Recover),
 }
 
 /// What a broker is asked for.
 #[derive(Debug, clap::Subcommand)]
 enum Online {
-    /// Show who votes, who leads, and how far each controller and broker has the metadata log.
+    /// Show the voters, the leader, and each controller's and broker's position in the metadata log.
+    #[command(after_help = "Example:\n  ottla quorum status")]
     Status,
-    /// Add a controller that runs and is in no quorum yet. It votes once it has the metadata log.
+    /// Add a running controller that is not yet in a quorum. It becomes a voter once it has caught up.
+    #[command(after_help = "Example:\n  ottla quorum add controller-4:9093")]
     Add {
-        /// Its internal port, as host:port.
+        /// The controller's internal listener, as host:port.
         address: String,
         #[command(flatten)]
         patience: Patience,
     },
-    /// Take a controller out of the quorum, also one that is gone for good. Stop it afterwards.
+    /// Remove a controller from the quorum, even one that is permanently down. Stop it afterwards.
+    #[command(after_help = "Example:\n  ottla quorum remove 103")]
     Remove {
-        /// Its node id.
+        /// The controller's node id.
         node: i32,
-        /// Only if it runs on this directory, as `meta.properties` has it.
+        /// Remove the controller only if it has this directory id (see its `meta.properties`).
         #[arg(long, value_name = "ID")]
         directory_id: Option<String>,
     },
-    /// Add a controller, and take another one out: of another node id, or the same one on a new disk.
+    /// Replace a controller with a new one, which has either another node id or the same id and a new disk.
+    #[command(after_help = "Example:\n  ottla quorum replace 103 controller-4:9093")]
     Replace {
-        /// The node id of the controller that is to go.
+        /// The node id of the controller to remove.
         node: i32,
-        /// The internal port of the new one, as host:port.
+        /// The new controller's internal listener, as host:port.
         address: String,
         #[command(flatten)]
         patience: Patience,
@@ -65,7 +71,7 @@ enum Online {
 
 #[derive(Debug, clap::Args)]
 struct Patience {
-    /// How long to wait until the new controller has the metadata log.
+    /// How long to wait for the new controller to catch up with the metadata log.
     #[arg(long, value_name = "MS", default_value_t = 30_000)]
     timeout_ms: u32,
 }

@@ -22,24 +22,27 @@ pub(crate) struct Quotas {
 #[derive(Debug, clap::Subcommand)]
 enum Action {
     /// List quotas.
+    #[command(after_help = "Example:\n  ottla quotas list --user alice")]
     List {
         #[command(flatten)]
         entity: Entity,
     },
-    /// Set quotas of one entity. They hold for each broker by itself.
+    /// Set an entity's quotas. Each broker enforces them separately.
+    #[command(after_help = "Example:\n  ottla quotas set --user alice producer_byte_rate=1048576")]
     Set {
         #[command(flatten)]
         entity: Entity,
-        /// producer_byte_rate and consumer_byte_rate (bytes a second), request_percentage, controller_mutation_rate; of
-        /// an address connection_creation_rate.
+        /// The quotas: producer_byte_rate and consumer_byte_rate (bytes per second), request_percentage,
+        /// controller_mutation_rate, or connection_creation_rate for an IP address.
         #[arg(value_name = "QUOTA=VALUE", required = true)]
         quotas: Vec<String>,
     },
-    /// Remove quotas of one entity: what is less exact holds again.
+    /// Remove an entity's quotas. Any less specific quota then applies.
+    #[command(after_help = "Example:\n  ottla quotas remove --user alice producer_byte_rate")]
     Remove {
         #[command(flatten)]
         entity: Entity,
-        /// Only these; none: all that the entity has.
+        /// The quotas to remove. Default: all of the entity's quotas.
         #[arg(value_name = "QUOTA")]
         quotas: Vec<String>,
     },
@@ -48,22 +51,22 @@ enum Action {
 /// A user, a client, both together, or an address.
 #[derive(Debug, clap::Args)]
 struct Entity {
-    /// A user, without its kind: alice.
+    /// A user name without the principal type, such as alice.
     #[arg(long)]
     user: Option<String>,
-    /// Every user for whom nothing more exact is set.
+    /// The default for users without a more specific quota.
     #[arg(long, conflicts_with = "user")]
     user_defaults: bool,
     /// A client, by its client.id.
     #[arg(long)]
     client: Option<String>,
-    /// Every client for which nothing more exact is set.
+    /// The default for clients without a more specific quota.
     #[arg(long, conflicts_with = "client")]
     client_defaults: bool,
-    /// An address.
+    /// An IP address.
     #[arg(long, conflicts_with_all = ["user", "user_defaults", "client", "client_defaults"])]
     ip: Option<String>,
-    /// Every address for which nothing more exact is set.
+    /// The default for IP addresses without a more specific quota.
     #[arg(long, conflicts_with_all = ["ip", "user", "user_defaults", "client", "client_defaults"])]
     ip_defaults: bool,
 }

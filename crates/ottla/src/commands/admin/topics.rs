@@ -22,55 +22,61 @@ pub(crate) struct Topics {
 #[derive(Debug, clap::Subcommand)]
 enum Action {
     /// Create a topic.
+    #[command(after_help = "Example:\n  ottla topics create orders --partitions 6 --replication-factor 3")]
     Create {
         /// The topic's name.
         name: String,
         /// Number of partitions; default: the cluster's `num.partitions`.
         #[arg(long)]
         partitions: Option<i32>,
-        /// Copies of each partition; default: the cluster's `default.replication.factor`.
+        /// Replicas per partition; default: the cluster's `default.replication.factor`.
         #[arg(long)]
         replication_factor: Option<i32>,
         /// Set a configuration key of the topic.
         #[arg(long = "config", value_name = "KEY=VALUE")]
         configs: Vec<String>,
-        /// Say what would happen, and do nothing.
+        /// Validate the request without creating the topic.
         #[arg(long)]
         dry_run: bool,
     },
     /// List topics.
+    #[command(after_help = "Example:\n  ottla topics list --output json")]
     List {
-        /// Internal topics too.
+        /// Include internal topics.
         #[arg(long)]
         internal: bool,
     },
     /// Show the partitions of topics: leaders, replicas, in-sync replicas.
+    #[command(after_help = "Example:\n  ottla topics describe orders")]
     Describe {
-        /// The topics' names; none: all.
+        /// The topic names. Default: all topics.
         names: Vec<String>,
     },
-    /// Delete topics and everything in them.
+    /// Delete topics and all their records.
+    #[command(after_help = "Example:\n  ottla topics delete orders")]
     Delete {
         /// The topics' names.
         #[arg(required = true)]
         names: Vec<String>,
     },
-    /// Raise a topic's number of partitions. Keys move to other partitions.
+    /// Increase a topic's partition count. This changes which partition a key maps to.
+    #[command(after_help = "Example:\n  ottla topics add-partitions orders --total 12")]
     AddPartitions {
         /// The topic's name.
         name: String,
-        /// The topic's new total.
+        /// The new total number of partitions.
         #[arg(long)]
         total: i32,
-        /// Say what would happen, and do nothing.
+        /// Validate the request without adding partitions.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Give every partition of a topic more or fewer copies. The cluster chooses where.
+    /// Change a topic's replication factor. The cluster chooses the brokers.
+    #[command(after_help = "Example:\n  ottla topics set-replication-factor orders 3")]
     SetReplicationFactor {
         /// The topic's name.
         name: String,
-        /// Copies of each partition.
+        /// Replicas per partition.
         #[arg(value_parser = clap::value_parser!(i32).range(1..))]
         factor: i32,
     },

@@ -23,39 +23,43 @@ pub(crate) struct Transactions {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// List the transactional ids of the whole cluster, and how far the transaction of each is.
+    /// List all transactional ids in the cluster and their transaction states.
+    #[command(after_help = "Example:\n  ottla transactions list --state Ongoing")]
     List {
-        /// Only those in this state: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort.
+        /// Only transactions in this state: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort.
         #[arg(long = "state", value_name = "STATE")]
         states: Vec<String>,
-        /// Only this producer's.
+        /// Only transactions with this producer id.
         #[arg(long = "producer-id", value_name = "ID")]
         producer_ids: Vec<i64>,
     },
-    /// Show who writes under transactional ids, and in which partitions their transactions are open.
+    /// Show the producer of each transactional id and the partitions in its open transaction.
+    #[command(after_help = "Example:\n  ottla transactions describe payments-1")]
     Describe {
         /// The transactional ids.
         #[arg(required = true, value_name = "TRANSACTIONAL_ID")]
         ids: Vec<String>,
     },
-    /// Find transactions that are open in a partition and that no coordinator will end. Consumers of committed records
-    /// see nothing behind them.
+    /// Find hanging transactions, which are open in a partition but which no coordinator will complete. They block
+    /// `read_committed` consumers.
+    #[command(after_help = "Example:\n  ottla transactions find-hanging --topic orders --open-for 30m")]
     FindHanging {
         /// Only in this topic.
         #[arg(long)]
         topic: Option<String>,
-        /// Only those that have been open for at least so long, such as 30m; otherwise for five minutes longer than
-        /// transaction.max.timeout.ms.
+        /// Only transactions open for at least this long, such as 30m. Default: transaction.max.timeout.ms plus five
+        /// minutes.
         #[arg(long, value_name = "DURATION", value_parser = moment::duration)]
         open_for: Option<i64>,
     },
-    /// Abort what a client has open under its transactional id, or a transaction that hangs.
+    /// Abort the open transaction of a transactional id, or a hanging transaction in one partition.
+    #[command(after_help = "Example:\n  ottla transactions abort --topic orders --partition 0 --start-offset 4200")]
     Abort(Abort),
 }
 
 #[derive(Debug, clap::Args)]
 struct Abort {
-    /// Abort this client's transaction, everywhere. The client is shut out, and has to begin anew.
+    /// Abort this transactional id's transaction in all partitions. The producer is fenced and must reinitialize.
     #[arg(
         long,
         value_name = "ID",
@@ -63,13 +67,13 @@ struct Abort {
         required_unless_present = "topic"
     )]
     transactional_id: Option<String>,
-    /// The topic in which a transaction hangs.
+    /// The topic of the hanging transaction.
     #[arg(long, requires = "partition", requires = "start_offset")]
     topic: Option<String>,
-    /// Its partition.
+    /// The partition of the hanging transaction.
     #[arg(long, requires = "topic")]
     partition: Option<i32>,
-    /// Where the transaction begins, as find-hanging says it.
+    /// The transaction's first offset, as shown by find-hanging.
     #[arg(long, value_name = "OFFSET", requires = "topic")]
     start_offset: Option<i64>,
 }

@@ -20,25 +20,28 @@ pub(crate) struct Users {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// List everybody who has a password.
+    /// List users that have SCRAM credentials.
+    #[command(after_help = "Example:\n  ottla users list")]
     List,
-    /// Give a user a password, in place of any other. It is asked for, or read as a line of standard input.
+    /// Set or replace a user's password. The command prompts for it, or reads one line from standard input.
     ///
-    /// It does not leave this machine: the cluster gets what it can check a password with.
+    /// The password does not leave this machine. The cluster receives only the SCRAM credentials derived from it.
+    #[command(after_help = "Example:\n  ottla users set-password alice")]
     SetPassword {
-        /// The user's name: alice, which ACLs know as User:alice.
+        /// The user name, such as alice (User:alice in ACLs).
         user: String,
         /// Read the password from the first line of this file.
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
-        /// Only for this mechanism, SCRAM-SHA-256 or SCRAM-SHA-512; otherwise for both.
+        /// Only for this mechanism, SCRAM-SHA-256 or SCRAM-SHA-512. Default: both.
         #[arg(long, value_name = "MECHANISM", value_parser = passwords::mechanism)]
         mechanism: Option<ScramMechanism>,
-        /// How often the password is hashed, 4096 to 16384: more make guessing dearer, and each login.
+        /// The SCRAM iteration count, 4096 to 16384. A higher count slows down both password guessing and logins.
         #[arg(long, default_value_t = *ITERATIONS.start())]
         iterations: u32,
     },
-    /// Take a user's password away. Connections that are open stay until they have to log in again.
+    /// Delete a user's SCRAM credentials. Open connections remain until they must reauthenticate.
+    #[command(after_help = "Example:\n  ottla users remove alice")]
     Remove {
         /// The user's name.
         user: String,

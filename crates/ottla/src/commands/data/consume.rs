@@ -34,31 +34,30 @@ const LAST_COMMIT: Duration = Duration::from_secs(30);
 /// Print the records of topics as lines on standard output.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Consume {
-    /// The topics; with --group also regular expressions, which begin with ^.
+    /// The topics. With --group, a name that begins with ^ is a regular expression.
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Read as a member of this group: share the partitions with its other members, go on where the group
-    /// stopped, and commit what was printed.
+    /// Join this consumer group, resume from its committed offsets, and commit the offsets of printed records.
     #[arg(long, short, value_name = "ID")]
     group: Option<String>,
     /// Only this partition.
     #[arg(long, short, conflicts_with = "group")]
     partition: Option<i32>,
-    /// Start with the first record there is, otherwise with the next one written; with --group where nothing
-    /// is committed yet.
+    /// Start at the earliest offset instead of the latest. With --group, this applies only to partitions without a
+    /// committed offset.
     #[arg(long, conflicts_with = "offset")]
     from_beginning: bool,
     /// Start at this offset; −n starts n records before the end.
     #[arg(long, short, requires = "partition", allow_negative_numbers = true)]
     offset: Option<i64>,
-    /// Whether records of open and aborted transactions are left out (`read_committed`, unless a property says
-    /// otherwise) or printed too.
+    /// The isolation level. `read_committed` omits records of open and aborted transactions, and is the default unless
+    /// a property overrides it.
     #[arg(long, value_enum, value_name = "LEVEL")]
     isolation: Option<Isolation>,
-    /// End after so many records.
+    /// Exit after this many records.
     #[arg(long, short)]
     count: Option<u64>,
-    /// End when every partition's end is reached; with --group, of those that this member has.
+    /// Exit at the end of all partitions. With --group, only the assigned partitions count.
     #[arg(long, short)]
     exit: bool,
     #[command(flatten)]

@@ -5,7 +5,7 @@ use anyhow::{Context, bail};
 /// How lines are cut.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct LineFormat {
-    /// What stands between key and value; without it, lines have no key.
+    /// The separator between key and value. Without it, lines have no key.
     #[arg(long, short = 'K', value_name = "TEXT")]
     pub(crate) key_separator: Option<String>,
     /// Lines begin with headers, `name=value,name=value`, and a tab.

@@ -29,7 +29,7 @@ use crate::printable::eprint_line;
 pub(crate) struct Produce {
     /// The topic.
     topic: String,
-    /// Write to this partition instead of the one that the key gives.
+    /// Write to this partition instead of partitioning by key.
     #[arg(long, short)]
     partition: Option<i32>,
     #[command(flatten)]

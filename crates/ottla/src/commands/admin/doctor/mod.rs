@@ -26,7 +26,7 @@ pub(crate) struct Doctor {
     /// Print the report as one JSON object.
     #[arg(long)]
     json: bool,
-    /// A problem counts if it is still there after so many seconds.
+    /// Seconds between the two checks. A problem is reported only if both find it.
     // Brokers share an answer for a second: sooner than that, the second look would be the first again.
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
     interval: u64,

@@ -29,32 +29,37 @@ pub(crate) struct Groups {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
-    /// List the groups of the whole cluster.
+    /// List all consumer groups in the cluster.
+    #[command(after_help = "Example:\n  ottla groups list --state Stable")]
     List {
-        /// Only groups in this state: Empty, Stable, Dead; PreparingRebalance, CompletingRebalance of the
-        /// classic protocol; Assigning, Reconciling of that of KIP-848.
+        /// Only groups in this state: Empty, Stable, Dead; PreparingRebalance, CompletingRebalance (classic protocol);
+        /// Assigning, Reconciling (KIP-848).
         #[arg(long = "state", value_name = "STATE")]
         states: Vec<String>,
-        /// Only groups of this protocol: classic, or consumer, which is that of KIP-848.
+        /// Only groups that use this protocol: classic or consumer (KIP-848).
         #[arg(long = "type", value_name = "TYPE")]
         types: Vec<String>,
     },
-    /// Show the members of groups, and what each of them reads.
+    /// Show group members and their assigned partitions.
+    #[command(after_help = "Example:\n  ottla groups describe billing")]
     Describe {
-        /// The groups' names.
+        /// The group ids.
         #[arg(required = true)]
         groups: Vec<String>,
     },
-    /// Show what groups have committed, partition by partition, and how many records they are behind.
+    /// Show the committed offset and the lag of each partition.
+    #[command(after_help = "Example:\n  ottla groups lag billing")]
     Lag {
-        /// The groups' names; none: all.
+        /// The group ids. Default: all groups.
         groups: Vec<String>,
     },
-    /// Set what a group has committed. Says what it would do, unless told to --execute.
+    /// Reset a group's committed offsets. Without --execute, this is a dry run.
+    #[command(after_help = "Example:\n  ottla groups reset-offsets billing --topic orders --to-earliest --execute")]
     ResetOffsets(reset::ResetOffsets),
-    /// Delete groups that have no members, and what they committed.
+    /// Delete empty groups and their committed offsets.
+    #[command(after_help = "Example:\n  ottla groups delete billing")]
     Delete {
-        /// The groups' names.
+        /// The group ids.
         #[arg(required = true)]
         groups: Vec<String>,
     },

@@ -13,9 +13,9 @@ use crate::printable::eprint_line;
 /// Set what a group has committed. Says what it would do, unless told to --execute.
 #[derive(Debug, clap::Args)]
 pub(super) struct ResetOffsets {
-    /// The group's name. It must not have members.
+    /// The group id. The group must have no members.
     group: String,
-    /// Only this topic, as `topic` or `topic:0,1`; default: everything that the group has committed for.
+    /// Only this topic, as `topic` or `topic:0,1`. Default: all partitions with a committed offset.
     #[arg(long = "topic", value_name = "TOPIC[:PARTITIONS]")]
     topics: Vec<String>,
     #[command(flatten)]
@@ -23,10 +23,10 @@ pub(super) struct ResetOffsets {
     /// Stop at the last stable offset, so that `read_committed` consumers skip no part of an open transaction.
     #[arg(long)]
     read_committed: bool,
-    /// Do it.
+    /// Apply the new offsets.
     #[arg(long, conflicts_with = "dry_run")]
     execute: bool,
-    /// Say what would be done, and do nothing: the default.
+    /// Show the new offsets without applying them. This is the default.
     #[arg(long)]
     dry_run: bool,
 }
@@ -34,24 +34,23 @@ pub(super) struct ResetOffsets {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
 struct Where {
-    /// To the first record that is kept.
+    /// To the earliest offset.
     #[arg(long)]
     to_earliest: bool,
-    /// After the last record.
+    /// To the latest offset.
     #[arg(long)]
     to_latest: bool,
-    /// To this offset, or the nearest that is there.
+    /// To this offset, or the nearest valid offset if it is out of range.
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
     /// To the first record at or after this time: `2026-11-21T08:30:00Z`, `2026-11-21T09:30:00.250+01:00`, or
     /// milliseconds since 1970. A time without a zone, `2026-11-21T08:30:00.000`, is UTC.
     #[arg(long, value_name = "TIME", value_parser = moment::time)]
     to_timestamp: Option<i64>,
-    /// To the first record that is at most so old: `90s`, `30m`, `2h30m`, `7d`, or, by ISO 8601, `PT2H30M`,
-    /// `P7D`.
+    /// To the first record no older than this duration: `90s`, `30m`, `2h30m`, `7d`, or ISO 8601 (`PT2H30M`, `P7D`).
     #[arg(long, value_name = "DURATION", value_parser = moment::duration)]
     by_duration: Option<i64>,
-    /// So many records on from what is committed; back, where negative.
+    /// Shift the committed offset by this amount. A negative value moves it back.
     #[arg(long, value_name = "RECORDS", allow_negative_numbers = true)]
     shift_by: Option<i64>,
 }

@@ -16,16 +16,16 @@ use crate::printable::{eprint_line, eprint_report};
 /// Which partitions are meant.
 #[derive(Debug, clap::Args)]
 pub(super) struct Recover {
-    /// The topic; without --partition, all its partitions that have no leader.
+    /// The topic. Without --partition, all of its leaderless partitions are recovered.
     #[arg(required_unless_present = "all")]
     topic: Option<String>,
     /// The partition.
     #[arg(long, requires = "topic")]
     partition: Option<i32>,
-    /// Every partition of the cluster that has no leader.
+    /// Recover every leaderless partition in the cluster.
     #[arg(long, conflicts_with = "topic")]
     all: bool,
-    /// Accept the loss without being asked.
+    /// Accept the data loss without a confirmation prompt.
     #[arg(long)]
     yes: bool,
 }

@@ -37,7 +37,7 @@ pub(super) struct Recover {
     /// If brokers have followed different quorums, continue the one that this broker has followed.
     #[arg(long, value_name = "ID")]
     from_broker: Option<i32>,
-    /// Accept the loss without being asked.
+    /// Accept the data loss without a confirmation prompt.
     #[arg(long)]
     yes: bool,
 }

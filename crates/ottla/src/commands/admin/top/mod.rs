@@ -35,7 +35,7 @@ const REDRAW: Duration = Duration::from_secs(1);
 pub(crate) struct Top {
     #[command(flatten)]
     bootstrap: Bootstrap,
-    /// Seconds between two updates.
+    /// The refresh interval in seconds.
     // Brokers have no rates for looks that are more than a minute apart.
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=30))]
     interval: u64,
