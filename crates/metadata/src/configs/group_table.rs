@@ -31,16 +31,16 @@ pub static GROUP_CONFIGS: &[ConfigDef] = &[
         HEARTBEAT,
         "5000",
         &[Synonym::of("group.consumer.heartbeat.interval.ms")],
-        "How often members of the KIP-848 protocol are to send heartbeats. It must lie between \
-         `group.consumer.min.heartbeat.interval.ms` and `group.consumer.max.heartbeat.interval.ms`, and below \
+        "The heartbeat interval for members of this KIP-848 consumer group. It must be between \
+         `group.consumer.min.heartbeat.interval.ms` and `group.consumer.max.heartbeat.interval.ms`, and less than \
          the session timeout.",
     ),
     millis(
         SESSION,
         "45000",
         &[Synonym::of("group.consumer.session.timeout.ms")],
-        "How long members of the KIP-848 protocol may be silent. It must lie between \
-         `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`.",
+        "How long a member of this KIP-848 consumer group may go without a heartbeat before it is removed. It must \
+         be between `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`.",
     ),
 ];
 

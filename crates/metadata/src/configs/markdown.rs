@@ -15,7 +15,7 @@ pub fn to_markdown() -> String {
         ("\n## Group configuration\n\n", GROUP_CONFIGS),
     ] {
         page.push_str(title);
-        page.push_str("| Key | Type | Default | Takes | Node key that gives the default | Meaning |\n");
+        page.push_str("| Key | Type | Default | Valid values | Node key that gives the default | Meaning |\n");
         page.push_str("|---|---|---|---|---|---|\n");
         for def in table {
             let synonyms: Vec<_> = def.synonyms.iter().map(|s| format!("`{}`", s.key)).collect();
@@ -26,9 +26,9 @@ pub fn to_markdown() -> String {
         "\n## Node configuration\n\n`ssl.…`, `sasl.…`, `connections.max.reauth.ms`, \
          `connection.failed.authentication.delay.ms`, `max.connections` and `max.connection.creation.rate` can be set for one listener as \
          `listener.name.NAME.KEY`, with the listener's name in lower case, and for one of its SASL mechanisms as \
-         `listener.name.NAME.MECHANISM.KEY`. The nearest one counts.\n\n",
+         `listener.name.NAME.MECHANISM.KEY`. The most specific setting applies.\n\n",
     );
-    page.push_str("| Key | Type | Default | Takes | Changed | Meaning |\n|---|---|---|---|---|---|\n");
+    page.push_str("| Key | Type | Default | Valid values | Changed | Meaning |\n|---|---|---|---|---|---|\n");
     for def in NODE_CONFIGS {
         row(
             &mut page,
@@ -36,15 +36,15 @@ pub fn to_markdown() -> String {
             match def.update {
                 UpdateMode::ReadOnly => "at start",
                 UpdateMode::PerBroker => "at runtime",
-                UpdateMode::Taken => "at start; a change at runtime is taken and shown, without effect",
-                UpdateMode::ClusterWide => "at runtime, for all",
+                UpdateMode::Taken => "at start; a runtime change is accepted and shown, but has no effect",
+                UpdateMode::ClusterWide => "at runtime, cluster-wide",
             },
         );
     }
     page.push_str(
-        "\n## Kafka's keys without an effect\n\nA node that is given one of these in its file starts with a warning. \
-         Those of the table can be changed at runtime as well, because Kafka's tools do so: that is taken and shown, \
-         and changes nothing.\n\n| Key | Takes at runtime |\n|---|---|\n",
+        "\n## Kafka's keys without an effect\n\nA node logs a warning at startup if its file sets one of these keys. \
+         The keys in the table can also be set at runtime, because Kafka's tools do so. The new value is shown, \
+         but has no effect.\n\n| Key | Valid values at runtime |\n|---|---|\n",
     );
     for def in TAKEN_CONFIGS {
         let _ = writeln!(page, "| `{}` | {} |", def.name, takes(def.valid));
@@ -91,7 +91,7 @@ fn takes(valid: Valid) -> String {
         Valid::Ratio => "0 to 1".to_owned(),
         Valid::DefaultOr(least, most) => format!("-1, {least} to {most}"),
         Valid::OneOf(allowed) | Valid::OneOfAnyCase(allowed) => allowed.join(", "),
-        Valid::AnyOf(allowed) => format!("{}, or nothing", allowed.join(", ")),
+        Valid::AnyOf(allowed) => format!("{}, or empty", allowed.join(", ")),
         Valid::Only(neutral, _) => format!("only {}", neutral.join(", ")),
         Valid::Replicas => "`*`, or `partition:broker,…`".to_owned(),
     }

@@ -91,75 +91,75 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Int,
         Some("100"),
         Valid::AtLeast(0),
-        "For how long a partition's leader asks a transaction's coordinator again, before the producer has to send \
-         again: the markers of its last transaction are still being written, or the coordinator is being replaced.",
+        "How long a partition leader retries a request to the transaction coordinator before the producer must \
+         resend. It retries while the previous transaction's markers are being written or the coordinator is moving.",
     ),
     fixed(
         "add.partitions.to.txn.retry.backoff.ms",
         ConfigKind::Int,
         Some("20"),
         Valid::AtLeast(1),
-        "How long it waits in between.",
+        "How long a partition leader waits before it retries a request to the transaction coordinator.",
     ),
     fixed(
         "advertised.listeners",
         ConfigKind::List,
         None,
         Valid::Any,
-        "What clients are told to connect to, as `NAME://host:port`. Default: `listeners`, with the machine's \
-         host name where a listener binds every interface, or `localhost` and a warning if that name does not \
-         resolve to the machine.",
+        "The addresses that clients are told to connect to, as `NAME://host:port`. Defaults to `listeners`. A \
+         listener that binds all interfaces advertises the machine's host name, or `localhost` with a warning if \
+         that name does not resolve to the machine.",
     ),
     fixed(
         "allow.everyone.if.no.acl.found",
         ConfigKind::Boolean,
         Some("false"),
         Valid::Any,
-        "With an authorizer: whether everybody may do what no ACL is about.",
+        "Whether the authorizer allows everyone to access a resource that has no ACLs.",
     ),
     fixed(
         "authorizer.class.name",
         ConfigKind::String,
         Some(""),
         Valid::Any,
-        "`org.apache.kafka.metadata.authorizer.StandardAuthorizer` has ACLs decide what clients may do. Without it \
-         everybody may do everything.",
+        "Set to `org.apache.kafka.metadata.authorizer.StandardAuthorizer` to enforce ACLs. Without an authorizer, \
+         every client may perform every operation.",
     ),
     fixed(
         "auto.create.topics.enable",
         ConfigKind::Boolean,
         Some("true"),
         Valid::Any,
-        "Whether a topic that a client asks for is created where it does not exist.",
+        "Whether a topic is created automatically when a client requests it and it does not exist.",
     ),
     fixed(
         "auto.leader.rebalance.enable",
         ConfigKind::Boolean,
         Some("true"),
         Valid::Any,
-        "Whether the controller hands leadership back to preferred leaders. Read by controllers.",
+        "Whether the controller moves leadership back to preferred leaders. Read by controllers.",
     ),
     fixed(
         "broker.heartbeat.interval.ms",
         ConfigKind::Int,
         Some("500"),
         Valid::AtLeast(1),
-        "How often a broker tells the controller that it is alive (Kafka: 2000).",
+        "How often a broker sends a heartbeat to the controller (Kafka's default: 2000).",
     ),
     fixed(
         "broker.rack",
         ConfigKind::String,
         None,
         Valid::Any,
-        "Where the broker stands: replicas of a partition are spread over racks.",
+        "The broker's rack. The replicas of a partition are spread across racks.",
     ),
     fixed(
         "broker.session.timeout.ms",
         ConfigKind::Int,
         Some("3000"),
         Valid::AtLeast(100),
-        "How long a broker may be silent before it is fenced (Kafka: 9000). A broker whose process died is \
-         fenced at once.",
+        "How long a broker may go without a heartbeat before it is fenced (Kafka's default: 9000). A broker whose \
+         process has died is fenced immediately.",
     ),
     topic_default(
         "compression.gzip.level",
@@ -202,51 +202,52 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Int,
         Some("100"),
         Valid::AtLeast(0),
-        "How late a refused login is answered.",
+        "How long the broker delays its response to a failed authentication.",
     ),
     fixed(
         "connections.max.idle.ms",
         ConfigKind::Long,
         Some("600000"),
         Valid::AtLeast(-1),
-        "After how long without a request a connection is closed; -1: never.",
+        "How long a connection may go without a request before it is closed. -1 disables the timeout.",
     ),
     fixed(
         "connections.max.reauth.ms",
         ConfigKind::Long,
         Some("0"),
         Valid::AtLeast(0),
-        "After how long a client has to log in again on the same connection; 0: never.",
+        "How long a client may use a connection before it must re-authenticate. 0 means that it never has to.",
     ),
     fixed(
         "controller.listener.names",
         ConfigKind::List,
         Some("CONTROLLER"),
         Valid::Any,
-        "Which of `listeners` is a controller's internal port.",
+        "The name of the listener in `listeners` that is the controller's internal port.",
     ),
     fixed(
         "controller.quorum.auto.join.enable",
         ConfigKind::Boolean,
         Some("false"),
         Valid::Any,
-        "Whether a controller that is in no quorum has itself added to the one that it finds. It takes the place of the one \
-         that has its `node.id` on another disk.",
+        "Whether a controller that is not in a quorum automatically joins the quorum that it discovers. It replaces \
+         a voter that has the same `node.id` on a different disk.",
     ),
     fixed(
         "controller.quorum.bootstrap.servers",
         ConfigKind::List,
         Some(""),
         Valid::Any,
-        "Internal ports of some controllers, as `host:port`: they say who the others are. For nodes that join a cluster.",
+        "The internal ports of some controllers, as `host:port`. A node that joins a cluster uses them to discover \
+         the other controllers.",
     ),
     fixed(
         "controller.quorum.voters",
         ConfigKind::List,
         None,
         Valid::NonEmpty,
-        "Every controller, as `id@host:port` of its internal port. Required, but for nodes that join a cluster and have \
-         `controller.quorum.bootstrap.servers`.",
+        "The internal ports of all controllers, as `id@host:port`. Required, unless the node joins an existing \
+         cluster through `controller.quorum.bootstrap.servers`.",
     ),
     fixed(
         "default.replication.factor",
@@ -267,22 +268,22 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Long,
         NEVER,
         Valid::AtLeast(0),
-        "The most bytes that a broker receives in a second for replicas that are not in sync and that \
-         `follower.replication.throttled.replicas` of their topics lists; 0 all but stops them.",
+        "The maximum bytes per second that a broker receives for out-of-sync replicas listed in their topic's \
+         `follower.replication.throttled.replicas`. 0 almost stops their replication.",
     ),
     fixed(
         "group.consumer.assignors",
         ConfigKind::List,
         Some("uniform,range"),
         Valid::OneOf(&["uniform", "range"]),
-        "The assignors that groups of the KIP-848 protocol may ask for. The first is for groups that ask for none.",
+        "The assignors that KIP-848 consumer groups may request. The first is the default.",
     ),
     fixed(
         "group.consumer.heartbeat.interval.ms",
         ConfigKind::Int,
         Some("5000"),
         Valid::AtLeast(1),
-        "How often members of the KIP-848 protocol are to send heartbeats. Default of the group key \
+        "The heartbeat interval for members of KIP-848 consumer groups. Default of the group key \
          `consumer.heartbeat.interval.ms`.",
     ),
     fixed(
@@ -290,133 +291,133 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Int,
         Some("15000"),
         Valid::AtLeast(1),
-        "The longest heartbeat interval that may be set. Read by controllers too.",
+        "The maximum heartbeat interval for KIP-848 consumer groups. Also read by controllers.",
     ),
     fixed(
         "group.consumer.max.session.timeout.ms",
         ConfigKind::Int,
         Some("60000"),
         Valid::AtLeast(1),
-        "The longest session timeout that may be set for the KIP-848 protocol. Read by controllers too.",
+        "The maximum session timeout for KIP-848 consumer groups. Also read by controllers.",
     ),
     fixed(
         "group.consumer.max.size",
         ConfigKind::Int,
         Some("2147483647"),
         Valid::AtLeast(1),
-        "How many members a group of the KIP-848 protocol may have.",
+        "The maximum number of members in a KIP-848 consumer group.",
     ),
     fixed(
         "group.consumer.migration.policy",
         ConfigKind::String,
         Some("bidirectional"),
         Valid::OneOfAnyCase(&["disabled", "upgrade", "downgrade", "bidirectional"]),
-        "Whether a group with members may go from the classic protocol to that of KIP-848 (`upgrade`), back \
-         (`downgrade`), both or neither.",
+        "Whether a non-empty group may migrate from the classic protocol to the KIP-848 protocol (`upgrade`), back \
+         (`downgrade`), in both directions or in neither.",
     ),
     fixed(
         "group.consumer.min.heartbeat.interval.ms",
         ConfigKind::Int,
         Some("5000"),
         Valid::AtLeast(1),
-        "The shortest heartbeat interval that may be set. Read by controllers too.",
+        "The minimum heartbeat interval for KIP-848 consumer groups. Also read by controllers.",
     ),
     fixed(
         "group.consumer.min.session.timeout.ms",
         ConfigKind::Int,
         Some("45000"),
         Valid::AtLeast(1),
-        "The shortest session timeout that may be set for the KIP-848 protocol. Read by controllers too.",
+        "The minimum session timeout for KIP-848 consumer groups. Also read by controllers.",
     ),
     fixed(
         "group.consumer.session.timeout.ms",
         ConfigKind::Int,
         Some("45000"),
         Valid::AtLeast(1),
-        "How long members of the KIP-848 protocol may be silent. Default of the group key \
-         `consumer.session.timeout.ms`.",
+        "How long a member of a KIP-848 consumer group may go without a heartbeat before it is removed. Default of \
+         the group key `consumer.session.timeout.ms`.",
     ),
     fixed(
         "group.initial.rebalance.delay.ms",
         ConfigKind::Int,
         Some("3000"),
         Valid::AtLeast(0),
-        "How long the first rebalance of an empty group of the classic protocol waits for more members.",
+        "How long the first rebalance of an empty classic group waits for more members.",
     ),
     fixed(
         "group.max.session.timeout.ms",
         ConfigKind::Int,
         Some("1800000"),
         Valid::AtLeast(1),
-        "The longest session timeout that a member of the classic protocol may ask for.",
+        "The maximum session timeout that a member of a classic group may request.",
     ),
     fixed(
         "group.max.size",
         ConfigKind::Int,
         Some("2147483647"),
         Valid::AtLeast(1),
-        "How many members a group of the classic protocol may have.",
+        "The maximum number of members in a classic group.",
     ),
     fixed(
         "group.min.session.timeout.ms",
         ConfigKind::Int,
         Some("6000"),
         Valid::AtLeast(1),
-        "The shortest session timeout that a member of the classic protocol may ask for.",
+        "The minimum session timeout that a member of a classic group may request.",
     ),
     fixed(
         "inter.broker.listener.name",
         ConfigKind::String,
         None,
         Valid::Any,
-        "Which of `listeners` is a broker's internal port. Default: the one named INTERNAL, else the first \
-         client port + 10000 on the loopback interface.",
+        "The name of the listener in `listeners` that is the broker's internal port. Defaults to the listener named \
+         INTERNAL. If there is none, the internal port is the first client port + 10000 on the loopback interface.",
     ),
     fixed(
         "leader.imbalance.check.interval.seconds",
         ConfigKind::Long,
         Some("300"),
         Valid::AtLeast(1),
-        "How often leadership is handed back to preferred leaders. Read by controllers.",
+        "How often the controller moves leadership back to preferred leaders. Read by controllers.",
     ),
     live(
         "leader.replication.throttled.rate",
         ConfigKind::Long,
         NEVER,
         Valid::AtLeast(0),
-        "The most bytes that a broker sends in a second to replicas that are not in sync, of partitions that \
-         `leader.replication.throttled.replicas` of their topics lists; 0 all but stops them.",
+        "The maximum bytes per second that a broker sends to out-of-sync replicas of partitions listed in their \
+         topic's `leader.replication.throttled.replicas`. 0 almost stops their replication.",
     ),
     fixed(
         "listener.security.protocol.map",
         ConfigKind::List,
         None,
         Valid::Any,
-        "How each listener protects its connections, as `NAME:PROTOCOL`. PLAINTEXT is the only protocol that \
-         `listeners` may have so far.",
+        "The security protocol of each listener, as `NAME:PROTOCOL`. A client listener can use PLAINTEXT, SSL, \
+         SASL_PLAINTEXT or SASL_SSL. An internal listener can use PLAINTEXT or SSL.",
     ),
     fixed(
         "listeners",
         ConfigKind::List,
         Some("PLAINTEXT://:9092"),
         Valid::NonEmpty,
-        "Where the node listens, as `NAME://host:port`; an empty host is every interface.",
+        "The addresses that the node listens on, as `NAME://host:port`. An empty host binds all interfaces.",
     ),
     live(
         "log.cleaner.backoff.ms",
         ConfigKind::Long,
         "15000",
         Valid::AtLeast(0),
-        "How long a log cleaner waits where no log is due for compaction.",
+        "How long a cleaner thread sleeps when no log needs compaction.",
     ),
     live(
         "log.cleaner.dedupe.buffer.size",
         ConfigKind::Long,
         "134217728",
         Valid::AtLeast((1 << 20) + 1),
-        "Memory for the maps of keys that compaction makes, over all cleaner threads: 24 bytes for each key, \
-         and more than 1 MiB for each thread. \
-         It is taken for as long as a log is compacted, and no more of it than the log has records.",
+        "The total memory for the offset maps of all cleaner threads. Each key takes 24 bytes, and each thread needs \
+         more than 1 MiB. The memory is allocated only while a log is being compacted, and only as much as that \
+         log's records need.",
     ),
     topic_default(
         "log.cleaner.delete.retention.ms",
@@ -437,21 +438,21 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Double,
         "0.9",
         Valid::Ratio,
-        "How full a map of keys may get: fuller maps hold more keys and are slower.",
+        "The maximum load factor of the log cleaner's offset map. A fuller map holds more keys but is slower.",
     ),
     live(
         "log.cleaner.io.buffer.size",
         ConfigKind::Int,
         "524288",
         Valid::AtLeast(0),
-        "Bytes that compaction reads and writes at once, over all cleaner threads.",
+        "The total size of the I/O buffers of all cleaner threads, in bytes.",
     ),
     live(
         "log.cleaner.io.max.bytes.per.second",
         ConfigKind::Double,
         "1.7976931348623157E308",
         Valid::Any,
-        "The most bytes that compaction reads and writes in a second, over all cleaner threads.",
+        "The maximum bytes per second that all cleaner threads together read and write.",
     ),
     topic_default(
         "log.cleaner.max.compaction.lag.ms",
@@ -479,7 +480,7 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Int,
         "1",
         Valid::AtLeast(0),
-        "Threads that compact logs; one log at a time each.",
+        "The number of threads that compact logs. Each compacts one log at a time.",
     ),
     topic_default(
         "log.cleanup.policy",
@@ -493,28 +494,29 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::String,
         None,
         Valid::NonEmpty,
-        "The node's data directory, where `log.dirs` is not set.",
+        "The node's log directory. Used only if `log.dirs` is not set.",
     ),
     fixed(
         "log.dirs",
         ConfigKind::List,
         None,
         Valid::NonEmpty,
-        "The node's data directories, one for each disk. A new replica goes where the fewest are; a directory that fails takes only its replicas offline. Required, unless `log.dir` is set.",
+        "The node's log directories, one per disk. A new replica is placed in the directory with the fewest \
+         replicas. If a directory fails, only its replicas go offline. Required, unless `log.dir` is set.",
     ),
     topic_default(
         "log.flush.interval.messages",
         ConfigKind::Long,
         Some("1"),
         Valid::AtLeast(1),
-        "Default of the topic key `flush.messages` (Kafka: 9223372036854775807).",
+        "Default of the topic key `flush.messages` (Kafka's default: 9223372036854775807).",
     ),
     topic_default(
         "log.flush.interval.ms",
         ConfigKind::Long,
         None,
         Valid::AtLeast(0),
-        "Default of the topic key `flush.ms`. Where it is not set: never.",
+        "Default of the topic key `flush.ms`. If it is not set, logs are not flushed on a timer.",
     ),
     topic_default(
         "log.index.interval.bytes",
@@ -570,21 +572,22 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Long,
         Some("300000"),
         Valid::AtLeast(1),
-        "How often a broker looks for segments that `retention.ms` or `retention.bytes` no longer keep.",
+        "How often a broker checks for segments that exceed `retention.ms` or `retention.bytes`.",
     ),
     topic_default(
         "log.retention.hours",
         ConfigKind::Int,
         Some("168"),
         Valid::AtLeast(-1),
-        "Default of the topic key `retention.ms`, in hours, where neither milliseconds nor minutes are set.",
+        "Default of the topic key `retention.ms`, in hours. Used if neither `log.retention.ms` nor \
+         `log.retention.minutes` is set.",
     ),
     topic_default(
         "log.retention.minutes",
         ConfigKind::Int,
         None,
         Valid::AtLeast(-1),
-        "Default of the topic key `retention.ms`, in minutes, where milliseconds are not set.",
+        "Default of the topic key `retention.ms`, in minutes. Used if `log.retention.ms` is not set.",
     ),
     topic_default(
         "log.retention.ms",
@@ -598,7 +601,7 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Int,
         Some("168"),
         Valid::AtLeast(1),
-        "Default of the topic key `segment.ms`, in hours, where milliseconds are not set.",
+        "Default of the topic key `segment.ms`, in hours. Used if `log.roll.ms` is not set.",
     ),
     topic_default(
         "log.roll.ms",
@@ -626,21 +629,22 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Int,
         "2147483647",
         Valid::AtLeast(0),
-        "How many new client connections a broker takes a second; further ones wait to be accepted.",
+        "The maximum number of new client connections that a broker accepts per second. Further connections wait to \
+         be accepted.",
     ),
     live(
         "max.connections",
         ConfigKind::Int,
         "2147483647",
         Valid::AtLeast(0),
-        "How many client connections a broker takes at a time.",
+        "The maximum number of concurrent client connections to a broker.",
     ),
     live(
         "max.connections.per.ip",
         ConfigKind::Int,
         "2147483647",
         Valid::AtLeast(0),
-        "How many client connections a broker takes at a time from one address.",
+        "The maximum number of concurrent client connections to a broker from one IP address.",
     ),
     topic_default(
         "max.decompressed.message.bytes",
@@ -654,7 +658,7 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Int,
         Some("2000"),
         Valid::AtLeast(1),
-        "How many partitions one answer to DescribeTopicPartitions describes at most.",
+        "The maximum number of partitions in one DescribeTopicPartitions response.",
     ),
     topic_default(
         "message.max.bytes",
@@ -668,86 +672,88 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::String,
         None,
         Valid::NonEmpty,
-        "A controller's directory for the metadata log. Default: the first data directory.",
+        "The directory in which a controller stores the metadata log. Defaults to the first log directory.",
     ),
     agreed(
         "min.insync.replicas",
         ConfigKind::Int,
         None,
         Valid::AtLeast(1),
-        "Default of the topic key `min.insync.replicas`. All nodes agree on it: it is read from the controllers' \
-         files (the first active controller that has it records it as the cluster-wide default), not from brokers'. \
-         Where it is not set: 2 where the replication factor is 3 or more, else 1.",
+        "Default of the topic key `min.insync.replicas`. It is read from the controllers' configuration files, not \
+         the brokers': the first active controller that has it set records it as the cluster-wide default. If it is \
+         not set, the default is 2 for a replication factor of 3 or more, and otherwise 1.",
     ),
     fixed(
         "node.id",
         ConfigKind::Int,
         None,
         Valid::AtLeast(0),
-        "The node's number, unique over brokers and controllers. Required.",
+        "The node's id, which must be unique across brokers and controllers. Required.",
     ),
     taken(
         "num.io.threads",
         ConfigKind::Int,
         "8",
         Valid::AtLeast(1),
-        "How many threads read and append.",
+        "The number of threads that read and append to logs.",
     ),
     fixed(
         "num.partitions",
         ConfigKind::Int,
         Some("1"),
         Valid::AtLeast(1),
-        "How many partitions topics get that are created without a number. Read by controllers.",
+        "The partition count of topics that are created without one. Read by controllers.",
     ),
     taken(
         "num.recovery.threads.per.data.dir",
         ConfigKind::Int,
         "2",
         Valid::AtLeast(1),
-        "How many logs of a data directory are recovered at a time after an unclean stop.",
+        "The number of logs per log directory that are recovered in parallel after an unclean shutdown.",
     ),
     fixed(
         "offset.metadata.max.bytes",
         ConfigKind::Int,
         Some("4096"),
         Valid::AtLeast(0),
-        "The longest text that may be committed with an offset.",
+        "The maximum size of the metadata in an offset commit.",
     ),
     fixed(
         "offsets.commit.timeout.ms",
         ConfigKind::Int,
         Some("5000"),
         Valid::AtLeast(1),
-        "How long a commit, or what else a group's coordinator writes, waits for the in-sync replicas.",
+        "How long an offset commit, or any other write by a group coordinator, waits for the in-sync replicas.",
     ),
     fixed(
         "offsets.retention.check.interval.ms",
         ConfigKind::Long,
         Some("600000"),
         Valid::AtLeast(1),
-        "How often committed offsets are looked through for those that have expired.",
+        "How often a group coordinator checks for expired offsets.",
     ),
     fixed(
         "offsets.retention.minutes",
         ConfigKind::Int,
         Some("10080"),
         Valid::AtLeast(1),
-        "How long offsets that nobody reads on from are kept: of a classic group since it has no members any more, of one of the KIP-848 protocol, and of consumers that are in no group, since each was committed.",
+        "How long unused committed offsets are retained. For a classic group, the time starts when the group becomes \
+         empty. For a KIP-848 consumer group and for standalone consumers, it starts when each offset is committed.",
     ),
     fixed(
         "offsets.topic.num.partitions",
         ConfigKind::Int,
         Some("50"),
         Valid::AtLeast(1),
-        "How many partitions `__consumer_offsets` is created with; it must not change afterwards.",
+        "The number of partitions that `__consumer_offsets` is created with. It must not change afterwards.",
     ),
     fixed(
         "offsets.topic.replication.factor",
         ConfigKind::Int,
         Some("3"),
         Valid::AtLeast(1),
-        "How many copies each partition of `__consumer_offsets` is created with: fewer where there are fewer brokers.",
+        "The replication factor that `__consumer_offsets` is created with. It is reduced if the cluster has fewer \
+         brokers.",
     ),
     fixed(
         "offsets.topic.segment.bytes",
@@ -761,99 +767,101 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Boolean,
         Some("true"),
         Valid::Any,
-        "Whether replicas and leaderships move by themselves from brokers that have many to those that have few. Read \
-         by the active controller.",
+        "Whether the balancer automatically moves replicas and leadership from brokers that have many to brokers \
+         that have few. Read by the active controller.",
     ),
     fixed(
         "ottla.batch.validation",
         ConfigKind::String,
         Some("full"),
         Valid::OneOf(&["full", "header"]),
-        "How clients' batches are checked: `full` opens each record as Kafka does, `header` checks header and \
-         checksum alone.",
+        "How the broker validates produced batches. `full` validates every record, as Kafka does. `header` validates \
+         only the batch header and the checksum.",
     ),
     fixed(
         "ottla.client.memory.bytes",
         ConfigKind::Long,
         Some("-1"),
         Valid::DefaultOr(16 << 20, i64::MAX),
-        "How much memory may be taken by clients' requests that are on their way in or being answered, and by answers that \
-         clients have not read yet; less than 64 KiB is not counted. The less is free, the smaller answers become; without \
-         any, large requests and answers wait. -1: 512 MiB, or a quarter of what the process may use if that is less.",
+        "The memory limit for client requests that are being received or handled, and for responses that clients \
+         have not read yet. Those under 64 KiB are not counted. Fetch responses shrink as this memory runs low, and \
+         large requests and responses wait when it is exhausted. -1 means 512 MiB or a quarter of the memory \
+         available to the process, whichever is less.",
     ),
     fixed(
         "ottla.console.access",
         ConfigKind::String,
         Some("full"),
         Valid::OneOf(&["off", "read", "full"]),
-        "What browsers may do at the console that client listeners serve. `full`: what the ACLs allow each user; where \
-         there are none, everything from the broker's own machine, and looking from elsewhere. `read`: looking alone, \
-         records included. `off`: there is no console.",
+        "The access level of the web console on client listeners. `full` allows each user what the ACLs allow; \
+         without ACLs, it allows everything from the broker's own machine and read-only access from other machines. \
+         `read` allows read-only access, including to records. `off` disables the console.",
     ),
     fixed(
         "ottla.console.hosts",
         ConfigKind::List,
         Some(""),
         Valid::Any,
-        "Names and addresses, without ports, by which browsers may reach the console, beside `localhost` and those of \
-         `listeners` and `advertised.listeners`: that of a proxy in front of it, say.",
+        "Additional host names and addresses, without ports, under which browsers may reach the console, such as a \
+         proxy's name. `localhost` and the hosts in `listeners` and `advertised.listeners` are always allowed.",
     ),
     fixed(
         "ottla.controlled.shutdown.min.isr.wait.ms",
         ConfigKind::Int,
         Some("0"),
         Valid::AtLeast(0),
-        "How long a broker that is asked to stop goes on serving while a partition would be below `min.insync.replicas` \
-         without it. Its leaderships move after that. 0: it does not wait.",
+        "How long a broker delays its controlled shutdown while a partition would fall below `min.insync.replicas` \
+         without it. The broker keeps serving during this time and hands over leadership afterwards. 0 disables the \
+         wait.",
     ),
     fixed(
         "ottla.controlled.shutdown.timeout.ms",
         ConfigKind::Int,
         Some("30000"),
         Valid::AtLeast(0),
-        "How long a broker that is asked to stop waits for its leaderships to move.",
+        "How long a broker in controlled shutdown waits for the leadership of its partitions to move.",
     ),
     live(
         "ottla.disk.reserve.bytes",
         ConfigKind::Long,
         "-1",
         Valid::DefaultOr(0, i64::MAX),
-        "How much of the disk under each log directory is kept free. Where less is left, clients' records are refused or \
-         go to other brokers; reads, deletions and groups go on. Service resumes when half as much again is free. -1: \
-         2 GiB, or 5 % of a disk that is smaller than 40 GiB.",
+        "The free space to keep on the disk of each log directory. If less is free, produce requests are rejected or \
+         leadership moves to other brokers; reads, deletions and consumer groups keep working. Writes resume when \
+         1.5 times the reserve is free. -1 means 2 GiB, or 5% of a disk smaller than 40 GiB.",
     ),
     fixed(
         "ottla.dynamic.connection.limits.enable",
         ConfigKind::Boolean,
         Some("true"),
         Valid::Any,
-        "Whether this broker applies connection limits and `connection_creation_rate` quotas that were set at runtime. \
-         Start a broker with `false` if they keep the administrator out.",
+        "Whether this broker applies connection limits and `connection_creation_rate` quotas that were set at \
+         runtime. Start a broker with `false` if they lock the administrator out.",
     ),
     fixed(
         "ottla.flush.threads",
         ConfigKind::Int,
         Some("8"),
         Valid::AtLeast(1),
-        "How many logs are flushed to disk at a time.",
+        "The number of logs that are flushed to disk in parallel.",
     ),
     live(
         "ottla.follower.page.cache.bytes",
         ConfigKind::Long,
         "33554432",
         Valid::DefaultOr(0, i64::MAX),
-        "How much of the end of each segment a follower leaves in the page cache when it flushes; the rest of the memory is \
-         for what leaders serve. Consumers that are further behind read the disk, at a follower or after a failover. Compacted \
-         topics keep everything. -1: the kernel decides.",
+        "How many bytes at the end of each segment a follower keeps in the page cache when it flushes, which leaves \
+         the remaining memory to leaders. Consumers that lag further read from disk when they fetch from a follower \
+         or after a failover. Compacted topics are not evicted. -1 leaves eviction to the kernel.",
     ),
     fixed(
         "ottla.internal.tls",
         ConfigKind::String,
         Some("require"),
         Valid::OneOf(&["accept", "dial", "require"]),
-        "How far the cluster is on its way to TLS between its nodes, where `listener.security.protocol.map` has SSL for \
-         the internal listener. `accept`: the node takes both kinds of connections and makes plain ones. `dial`: it \
-         makes connections with TLS. `require`: it serves nodes that show a certificate, and no others.",
+        "The node's stage in a migration to TLS between nodes. It applies if `listener.security.protocol.map` maps \
+         the internal listener to SSL. `accept`: the node accepts plaintext and TLS, and connects in plaintext. \
+         `dial`: it accepts both, and connects with TLS. `require`: it serves only nodes that present a certificate.",
     ),
     agreed(
         "ottla.internal.topic.deletion.enable",
@@ -876,169 +884,172 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Long,
         Some("900000"),
         Valid::AtLeast(-1),
-        "How long a broker may be away before its replicas are built on others. -1: they wait for it. Read by the active \
-         controller.",
+        "How long a broker must be down before its replicas are rebuilt on other brokers. -1 disables automatic \
+         rebuilding. Read by the active controller.",
     ),
     live(
         "ottla.replica.recovery.max.bytes.per.second",
         ConfigKind::Long,
         "52428800",
         Valid::AtLeast(0),
-        "The most bytes that a broker sends in a second to replicas that are new on their brokers, and the most that it \
-         receives for its own new ones, where no topic lists them as throttled; 0 all but stops them.",
+        "The maximum bytes per second that a broker sends to new replicas on other brokers, and the maximum that it \
+         receives for its own new replicas. It does not apply to replicas that their topic lists as throttled. 0 \
+         almost stops their replication.",
     ),
     fixed(
         "process.roles",
         ConfigKind::List,
         None,
         Valid::OneOf(&["broker", "controller"]),
-        "What the node is: broker, controller or both. Required.",
+        "The node's roles: `broker`, `controller` or both. Required.",
     ),
     live(
         "replica.alter.log.dirs.io.max.bytes.per.second",
         ConfigKind::Long,
         NEVER,
         Valid::AtLeast(0),
-        "The most bytes that a broker copies in a second between its log directories, over all replicas that \
-         move; 0 all but stops them. What is left when a replica comes to rest at the end of its move, 1 MiB and \
-         what has been written meanwhile, is not held back.",
+        "The maximum bytes per second that a broker copies between its log directories, across all moving replicas. \
+         0 almost stops the moves. The final part of a move (1 MiB plus whatever was written meanwhile) is not \
+         throttled.",
     ),
     fixed(
         "replica.lag.time.max.ms",
         ConfigKind::Long,
         Some("30000"),
         Valid::AtLeast(1),
-        "How long a follower may lag before it leaves the in-sync set.",
+        "How long a follower may lag before it is removed from the ISR.",
     ),
     fixed(
         "replica.selector.class",
         ConfigKind::String,
         None,
         Valid::Any,
-        "`org.apache.kafka.common.replica.RackAwareReplicaSelector` has consumers that say where they are \
-         (`client.rack`) read from an in-sync replica in their own `broker.rack`. Without it they read from leaders.",
+        "Set to `org.apache.kafka.common.replica.RackAwareReplicaSelector` to let consumers fetch from an in-sync \
+         replica whose `broker.rack` matches their `client.rack`. By default, consumers fetch from the leader.",
     ),
     fixed(
         "sasl.enabled.mechanisms",
         ConfigKind::List,
         Some("GSSAPI"),
         Valid::Any,
-        "How clients of a SASL listener may log in: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER. Kafka's default, \
-         GSSAPI, is not among them, so this has to be set.",
+        "The mechanisms that a SASL listener offers: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER. Kafka's \
+         default, GSSAPI, is not supported, so a SASL listener requires this key.",
     ),
     fixed(
         "sasl.jaas.config",
         ConfigKind::Password,
         None,
         Valid::Any,
-        "With PLAIN, as `listener.name.NAME.plain.sasl.jaas.config`: the users with their passwords, as \
-         `org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\";`. Where it is not \
-         set, PLAIN takes the cluster's SCRAM users.",
+        "The users and passwords for SASL/PLAIN. Set it as `listener.name.NAME.plain.sasl.jaas.config`, in the form \
+         `org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\";`. If it is not \
+         set, PLAIN authenticates against the cluster's SCRAM users.",
     ),
     fixed(
         "sasl.oauthbearer.allow.unverified.audience",
         ConfigKind::Boolean,
         Some("false"),
         Valid::Any,
-        "Whether tokens are taken without a look at whom they are for.",
+        "Whether OAUTHBEARER tokens may be accepted without verifying their audience.",
     ),
     fixed(
         "sasl.oauthbearer.allow.unverified.issuer",
         ConfigKind::Boolean,
         Some("false"),
         Valid::Any,
-        "Whether tokens are taken without a look at who issued them.",
+        "Whether OAUTHBEARER tokens may be accepted without verifying their issuer.",
     ),
     fixed(
         "sasl.oauthbearer.clock.skew.seconds",
         ConfigKind::Int,
         Some("30"),
         Valid::AtLeast(0),
-        "By how much the clocks of the cluster and of the identity provider may differ.",
+        "The allowed clock skew between the brokers and the OAuth identity provider.",
     ),
     fixed(
         "sasl.oauthbearer.expected.audience",
         ConfigKind::List,
         Some(""),
         Valid::Any,
-        "Whom tokens must be for: one of these.",
+        "The accepted audiences. An OAUTHBEARER token must name at least one of them.",
     ),
     fixed(
         "sasl.oauthbearer.expected.issuer",
         ConfigKind::String,
         None,
         Valid::Any,
-        "Who must have issued tokens.",
+        "The issuer that an OAUTHBEARER token must name.",
     ),
     fixed(
         "sasl.oauthbearer.jwks.endpoint.refresh.ms",
         ConfigKind::Long,
         Some("3600000"),
         Valid::AtLeast(1),
-        "How often the identity provider's keys are read again.",
+        "How often the broker reloads the identity provider's key set (JWKS).",
     ),
     fixed(
         "sasl.oauthbearer.jwks.endpoint.url",
         ConfigKind::String,
         None,
         Valid::Any,
-        "Where the identity provider's keys are, as a `file:` or `https:` URL. Required for OAUTHBEARER.",
+        "The `file:` or `https:` URL of the identity provider's key set (JWKS). Required for OAUTHBEARER.",
     ),
     fixed(
         "sasl.oauthbearer.sub.claim.name",
         ConfigKind::String,
         Some("sub"),
         Valid::Any,
-        "Which claim of a token names the user.",
+        "The claim of an OAUTHBEARER token that holds the user name.",
     ),
     fixed(
         "sasl.server.max.receive.size",
         ConfigKind::Int,
         Some("524288"),
         Valid::AtLeast(1),
-        "The largest message of a client that has not logged in yet.",
+        "The maximum size of a request from a client that has not authenticated yet.",
     ),
     fixed(
         "security.inter.broker.protocol",
         ConfigKind::String,
         Some("PLAINTEXT"),
         Valid::OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]),
-        "How the internal listener is protected where `listener.security.protocol.map` does not say: PLAINTEXT or SSL.",
+        "The security protocol of the internal listener, if `listener.security.protocol.map` has no entry for it: \
+         PLAINTEXT or SSL.",
     ),
     fixed(
         "socket.request.max.bytes",
         ConfigKind::Int,
         Some("104857600"),
         Valid::AtLeast(1),
-        "The largest request a broker takes.",
+        "The maximum size of a request to a broker.",
     ),
     fixed(
         "ssl.allow.dn.changes",
         ConfigKind::Boolean,
         Some("false"),
         Valid::Any,
-        "Whether a renewed certificate may have another distinguished name.",
+        "Whether a renewed certificate may have a different distinguished name.",
     ),
     fixed(
         "ssl.allow.san.changes",
         ConfigKind::Boolean,
         Some("false"),
         Valid::Any,
-        "Whether a renewed certificate may lack alternative names of the one before.",
+        "Whether a renewed certificate may omit subject alternative names that the previous certificate had.",
     ),
     fixed(
         "ssl.cipher.suites",
         ConfigKind::List,
         Some(""),
         Valid::Any,
-        "Which cipher suites may be agreed on, by Java's names or OpenSSL's of TLS 1.3. Default: all that are good.",
+        "The enabled cipher suites, by their Java names or, for TLS 1.3, their OpenSSL names. By default, all \
+         supported suites are enabled.",
     ),
     fixed(
         "ssl.client.auth",
         ConfigKind::String,
         Some("none"),
         Valid::OneOf(&["required", "requested", "none"]),
-        "Whether clients have to show a certificate. On SASL_SSL listeners it counts only as \
+        "Whether clients must present a certificate. On a SASL_SSL listener, it applies only if set as \
          `listener.name.NAME.ssl.client.auth`.",
     ),
     fixed(
@@ -1046,144 +1057,148 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::List,
         Some("TLSv1.2,TLSv1.3"),
         Valid::NonEmpty,
-        "Which versions of TLS may be agreed on; there are no others.",
+        "The enabled TLS versions. Only TLSv1.2 and TLSv1.3 are supported.",
     ),
     fixed(
         "ssl.key.password",
         ConfigKind::Password,
         None,
         Valid::Any,
-        "The password of an encrypted key. Keys must not be encrypted: the file's permissions protect them.",
+        "The password of an encrypted private key. Ottla does not support encrypted keys; protect the key with file \
+         permissions.",
     ),
     fixed(
         "ssl.keystore.certificate.chain",
         ConfigKind::Password,
         None,
         Valid::Any,
-        "With `ssl.keystore.key`: the certificate and those that lead to its CA, as PEM.",
+        "The certificate chain for `ssl.keystore.key`, in PEM format.",
     ),
     fixed(
         "ssl.keystore.key",
         ConfigKind::Password,
         None,
         Valid::Any,
-        "The private key as PEM (PKCS #8), in place of a file.",
+        "The private key in PEM format (PKCS #8), as an alternative to `ssl.keystore.location`.",
     ),
     fixed(
         "ssl.keystore.location",
         ConfigKind::String,
         None,
         Valid::Any,
-        "A PEM file with private key and certificate chain. It is read again when it changes.",
+        "The path of a PEM file with the private key and the certificate chain. The file is reloaded when it \
+         changes.",
     ),
     fixed(
         "ssl.keystore.password",
         ConfigKind::Password,
         None,
         Valid::Any,
-        "A key store's password. PEM files have none.",
+        "The key store's password. Ottla supports only PEM key stores, which have no password.",
     ),
     fixed(
         "ssl.keystore.type",
         ConfigKind::String,
         Some("JKS"),
         Valid::Any,
-        "What the key store is. Only PEM can be used, and has to be set.",
+        "The key store's format. Only PEM is supported, and it must be set explicitly.",
     ),
     fixed(
         "ssl.principal.mapping.rules",
         ConfigKind::String,
         Some("DEFAULT"),
         Valid::Any,
-        "How a certificate's distinguished name becomes a user's name: `RULE:pattern/replacement/[LU]`, the first that fits \
-         counts. `DEFAULT` takes the whole name.",
+        "Rules that map a certificate's distinguished name to a user name, as `RULE:pattern/replacement/[LU]`. The \
+         first matching rule applies. `DEFAULT` uses the whole distinguished name.",
     ),
     fixed(
         "ssl.truststore.certificates",
         ConfigKind::Password,
         None,
         Valid::Any,
-        "The CA's certificates as PEM, in place of a file.",
+        "The trusted CA certificates in PEM format, as an alternative to `ssl.truststore.location`.",
     ),
     fixed(
         "ssl.truststore.location",
         ConfigKind::String,
         None,
         Valid::Any,
-        "A PEM file with the certificates of the CAs that clients' certificates must come from. It is read again when it changes.",
+        "The path of a PEM file with the CA certificates that client certificates are verified against. The file is \
+         reloaded when it changes.",
     ),
     fixed(
         "ssl.truststore.password",
         ConfigKind::Password,
         None,
         Valid::Any,
-        "A trust store's password. PEM files have none.",
+        "The trust store's password. Ottla supports only PEM trust stores, which have no password.",
     ),
     fixed(
         "ssl.truststore.type",
         ConfigKind::String,
         Some("JKS"),
         Valid::Any,
-        "What the trust store is. Only PEM can be used, and has to be set.",
+        "The trust store's format. Only PEM is supported, and it must be set explicitly.",
     ),
     fixed(
         "super.users",
         ConfigKind::String,
         Some(""),
         Valid::Any,
-        "Who may do everything whatever ACLs say, as `User:alice;User:bob`.",
+        "The principals that may perform every operation regardless of ACLs, as `User:alice;User:bob`.",
     ),
     fixed(
         "transaction.abort.timed.out.transaction.cleanup.interval.ms",
         ConfigKind::Int,
         Some("10000"),
         Valid::AtLeast(1),
-        "How often a coordinator looks for transactions whose time is up, to abort them.",
+        "How often a transaction coordinator checks for timed-out transactions and aborts them.",
     ),
     fixed(
         "transaction.max.timeout.ms",
         ConfigKind::Int,
         Some("900000"),
         Valid::AtLeast(1),
-        "The longest `transaction.timeout.ms` that a producer may have: consumers that read what is committed may have \
-         to wait for so long where it dies.",
+        "The maximum `transaction.timeout.ms` that a producer may request. If a producer dies, `read_committed` \
+         consumers can be blocked for this long.",
     ),
     live(
         "transaction.partition.verification.enable",
         ConfigKind::Boolean,
         "true",
         Valid::Any,
-        "Whether a partition's leader asks the coordinator, before it takes the first batch of a transaction, whether the \
-         partition belongs to it. Without that, a batch that comes late may begin a transaction that nobody ends. \
-         Producers that write with version 12 of Produce and later are always asked about.",
+        "Whether a partition leader verifies with the coordinator that the partition is part of a transaction before \
+         it appends the transaction's first batch. Without verification, a late batch can start a hanging \
+         transaction. Produce requests of version 12 and later always involve the coordinator.",
     ),
     fixed(
         "transaction.remove.expired.transaction.cleanup.interval.ms",
         ConfigKind::Int,
         Some("3600000"),
         Valid::AtLeast(1),
-        "How often a coordinator looks for transactional ids that have expired.",
+        "How often a transaction coordinator checks for expired transactional ids.",
     ),
     fixed(
         "transaction.state.log.min.isr",
         ConfigKind::Int,
         Some("2"),
         Valid::AtLeast(1),
-        "`min.insync.replicas` that `__transaction_state` is created with.",
+        "The `min.insync.replicas` that `__transaction_state` is created with.",
     ),
     fixed(
         "transaction.state.log.num.partitions",
         ConfigKind::Int,
         Some("50"),
         Valid::AtLeast(1),
-        "How many partitions `__transaction_state` is created with; it must not change afterwards.",
+        "The number of partitions that `__transaction_state` is created with. It must not change afterwards.",
     ),
     fixed(
         "transaction.state.log.replication.factor",
         ConfigKind::Int,
         Some("3"),
         Valid::AtLeast(1),
-        "How many copies each partition of `__transaction_state` is created with: fewer where there are fewer brokers.",
+        "The replication factor that `__transaction_state` is created with. It is reduced if the cluster has fewer \
+         brokers.",
     ),
     fixed(
         "transaction.state.log.segment.bytes",
@@ -1197,15 +1212,15 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Boolean,
         Some("false"),
         Valid::Only(&["false"], "Ottla has no two-phase commit"),
-        "Kafka's, for transactions that wait for another system (KIP-939).",
+        "Enables two-phase commit (KIP-939) in Kafka. Ottla does not support it.",
     ),
     fixed(
         "transactional.id.expiration.ms",
         ConfigKind::Int,
         Some("604800000"),
         Valid::AtLeast(1),
-        "How long a transactional id is remembered that nobody uses. Its producer has to ask for a new identity \
-         afterwards.",
+        "How long an unused transactional id is retained. After it expires, its producer must request a new producer \
+         id.",
     ),
     agreed(
         "unclean.leader.election.enable",

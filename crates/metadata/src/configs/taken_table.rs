@@ -12,7 +12,7 @@ const fn taken(name: &'static str, kind: ConfigKind, default: &'static str, vali
         update: UpdateMode::Taken,
         synonyms: &[],
         valid,
-        doc: "Kafka's; it has no effect in Ottla.",
+        doc: "Accepted for compatibility with Kafka. It has no effect in Ottla.",
     }
 }
 

@@ -48,8 +48,8 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "delete",
         Valid::AnyOf(&["compact", "delete"]),
         &[Synonym::of("log.cleanup.policy")],
-        "What happens to old segments: `delete` by age and size, `compact` to the last record of each key, both, or \
-         nothing where it is empty.",
+        "How old data is removed. `delete` deletes segments by age and size, and `compact` keeps the latest record \
+         of each key. Both can be combined. An empty list keeps all data.",
     ),
     topic(
         "compression.gzip.level",
@@ -57,7 +57,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "-1",
         Valid::DefaultOr(1, 9),
         &[Synonym::of("compression.gzip.level")],
-        "How hard the broker compresses where `compression.type` is gzip; -1: gzip's own default.",
+        "The compression level that the broker uses if `compression.type` is gzip. -1 selects gzip's default level.",
     ),
     topic(
         "compression.lz4.level",
@@ -65,8 +65,8 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "9",
         Valid::Between(1, 17),
         &[Synonym::of("compression.lz4.level")],
-        "How hard the broker compresses where `compression.type` is lz4. 9, the default, is LZ4's fast compressor, \
-         as in Kafka; any other level is its high compressor.",
+        "The compression level that the broker uses if `compression.type` is lz4. As in Kafka, the default of 9 \
+         selects LZ4's fast compressor, and any other level selects its high compressor.",
     ),
     topic(
         "compression.type",
@@ -74,7 +74,8 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "producer",
         Valid::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]),
         &[Synonym::of("compression.type")],
-        "How batches rest in the log: `producer` keeps what the producer sent, another value recompresses.",
+        "The compression codec of batches in the log. `producer` keeps the producer's codec. With any other value, \
+         the broker recompresses batches.",
     ),
     topic(
         "compression.zstd.level",
@@ -82,7 +83,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "3",
         Valid::Between(-131_072, 22),
         &[Synonym::of("compression.zstd.level")],
-        "How hard the broker compresses where `compression.type` is zstd.",
+        "The compression level that the broker uses if `compression.type` is zstd.",
     ),
     topic(
         "delete.retention.ms",
@@ -97,7 +98,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Boolean,
         "false",
         Valid::Only(&["false"], "Ottla has no dead letter queues"),
-        "Dead letter queues of share groups, which Ottla does not have.",
+        "Enables dead letter queues for share groups in Kafka. Ottla does not support them.",
     ),
     topic(
         "file.delete.delay.ms",
@@ -105,7 +106,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "60000",
         Valid::AtLeast(0),
         &[Synonym::of("log.segment.delete.delay.ms")],
-        "How long a deleted segment's files stay before they are removed.",
+        "How long the files of a deleted segment remain on disk before they are removed.",
     ),
     topic(
         "flush.messages",
@@ -113,8 +114,9 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "1",
         Valid::AtLeast(1),
         &[Synonym::of("log.flush.interval.messages")],
-        "After how many records the log is flushed to disk. 1, Ottla's default, means that a record counts as \
-         replicated only once fdatasync has returned; 9223372036854775807, Kafka's default, leaves it to the page cache.",
+        "The number of records after which the log is flushed to disk. With Ottla's default of 1, a record counts as \
+         replicated only after fdatasync returns. Kafka's default, 9223372036854775807, leaves flushing to the \
+         operating system.",
     ),
     topic(
         "flush.ms",
@@ -122,7 +124,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         NEVER,
         Valid::AtLeast(0),
         &[Synonym::of("log.flush.interval.ms")],
-        "The longest time a record may stay unflushed where `flush.messages` is above 1.",
+        "The maximum time that a record may remain unflushed if `flush.messages` is greater than 1.",
     ),
     topic(
         "follower.replication.throttled.replicas",
@@ -130,8 +132,8 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "",
         Valid::Replicas,
         &[],
-        "Replicas that receive no faster than `follower.replication.throttled.rate` while they are not in sync: \
-         `partition:broker`, or `*` for all.",
+        "The followers that are limited to `follower.replication.throttled.rate` while they are out of sync, as a \
+         list of `partition:broker`, or `*` for all.",
     ),
     topic(
         "index.interval.bytes",
@@ -139,7 +141,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "4096",
         Valid::AtLeast(0),
         &[Synonym::of("log.index.interval.bytes")],
-        "How many bytes of log lie between two index entries.",
+        "The number of log bytes between two index entries.",
     ),
     topic(
         "leader.replication.throttled.replicas",
@@ -147,22 +149,22 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "",
         Valid::Replicas,
         &[],
-        "Leaders that send no faster than `leader.replication.throttled.rate` to replicas that are not in sync: \
-         `partition:broker`, or `*` for all.",
+        "The leaders that are limited to `leader.replication.throttled.rate` when they send to out-of-sync replicas, \
+         as a list of `partition:broker`, or `*` for all.",
     ),
     neutral(
         "local.retention.bytes",
         ConfigKind::Long,
         "-2",
         Valid::AtLeast(-2),
-        "As in Kafka, without effect where `remote.storage.enable` is false.",
+        "A tiered storage setting. It has no effect, because Ottla does not support tiered storage.",
     ),
     neutral(
         "local.retention.ms",
         ConfigKind::Long,
         "-2",
         Valid::AtLeast(-2),
-        "As in Kafka, without effect where `remote.storage.enable` is false.",
+        "A tiered storage setting. It has no effect, because Ottla does not support tiered storage.",
     ),
     topic(
         "max.compaction.lag.ms",
@@ -170,7 +172,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         NEVER,
         Valid::AtLeast(1),
         &[Synonym::of("log.cleaner.max.compaction.lag.ms")],
-        "The longest time a record stays out of compaction.",
+        "The maximum time that a record remains ineligible for compaction.",
     ),
     topic(
         "max.decompressed.message.bytes",
@@ -178,7 +180,8 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "2147483639",
         Valid::Between(1, 2_147_483_639),
         &[Synonym::of("max.decompressed.message.bytes")],
-        "How many bytes a compressed batch may open to. Beyond 16 MiB other bounds hold too, and 256 MiB is the most.",
+        "The maximum size of a batch after decompression. Additional limits apply above 16 MiB, and no batch may \
+         exceed 256 MiB.",
     ),
     topic(
         "max.message.bytes",
@@ -186,7 +189,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "1048588",
         Valid::AtLeast(0),
         &[Synonym::of("message.max.bytes")],
-        "The largest record batch that is taken, after compression.",
+        "The maximum size of a record batch, after compression.",
     ),
     topic(
         "message.timestamp.after.max.ms",
@@ -194,7 +197,8 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "3600000",
         Valid::AtLeast(0),
         &[Synonym::of("log.message.timestamp.after.max.ms")],
-        "How far a record's timestamp may lie after the broker's clock, with `CreateTime`.",
+        "How far a record's timestamp may be ahead of the broker's clock. Applies if `message.timestamp.type` is \
+         `CreateTime`.",
     ),
     topic(
         "message.timestamp.before.max.ms",
@@ -202,7 +206,8 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         NEVER,
         Valid::AtLeast(0),
         &[Synonym::of("log.message.timestamp.before.max.ms")],
-        "How far a record's timestamp may lie before the broker's clock, with `CreateTime`.",
+        "How far a record's timestamp may be behind the broker's clock. Applies if `message.timestamp.type` is \
+         `CreateTime`.",
     ),
     topic(
         "message.timestamp.type",
@@ -210,7 +215,8 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "CreateTime",
         Valid::OneOf(&["CreateTime", "LogAppendTime"]),
         &[Synonym::of("log.message.timestamp.type")],
-        "Whose time a record bears: the producer's or that of the append.",
+        "Whether a record's timestamp is set by the producer (`CreateTime`) or by the broker on append \
+         (`LogAppendTime`).",
     ),
     topic(
         "min.cleanable.dirty.ratio",
@@ -218,7 +224,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "0.5",
         Valid::Ratio,
         &[Synonym::of("log.cleaner.min.cleanable.ratio")],
-        "Which share of a compacted log must be dirty before it is compacted again.",
+        "The fraction of a compacted log that must be dirty before the log is compacted again.",
     ),
     topic(
         "min.compaction.lag.ms",
@@ -226,7 +232,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "0",
         Valid::AtLeast(0),
         &[Synonym::of("log.cleaner.min.compaction.lag.ms")],
-        "The shortest time a record stays out of compaction.",
+        "The minimum time that a record remains uncompacted.",
     ),
     ConfigDef {
         name: "min.insync.replicas",
@@ -235,8 +241,8 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         update: UpdateMode::ClusterWide,
         synonyms: &[Synonym::of("min.insync.replicas")],
         valid: Valid::AtLeast(1),
-        doc: "How many in-sync replicas an `acks=all` write needs; never more than the topic has replicas. \
-              Default: 2 where the replication factor is 3 or more, else 1 (Kafka: always 1).",
+        doc: "The number of in-sync replicas that an `acks=all` write requires, capped at the replication factor. \
+              Defaults to 2 for a replication factor of 3 or more, and otherwise to 1 (Kafka's default: always 1).",
     },
     topic(
         "preallocate",
@@ -251,35 +257,35 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Long,
         "-1",
         Valid::AtLeast(-1),
-        "As in Kafka, without effect where `remote.storage.enable` is false.",
+        "A tiered storage setting. It has no effect, because Ottla does not support tiered storage.",
     ),
     neutral(
         "remote.copy.lag.ms",
         ConfigKind::Long,
         "0",
         Valid::AtLeast(-1),
-        "As in Kafka, without effect where `remote.storage.enable` is false.",
+        "A tiered storage setting. It has no effect, because Ottla does not support tiered storage.",
     ),
     neutral(
         "remote.log.copy.disable",
         ConfigKind::Boolean,
         "false",
         Valid::Only(&["false"], NO_TIERS),
-        "Tiered storage, which Ottla does not have.",
+        "Stops copying to tiered storage in Kafka. Ottla does not support tiered storage.",
     ),
     neutral(
         "remote.log.delete.on.disable",
         ConfigKind::Boolean,
         "false",
         Valid::Any,
-        "As in Kafka, without effect where `remote.storage.enable` was never true.",
+        "A tiered storage setting. It has no effect, because Ottla does not support tiered storage.",
     ),
     neutral(
         "remote.storage.enable",
         ConfigKind::Boolean,
         "false",
         Valid::Only(&["false"], NO_TIERS),
-        "Tiered storage, which Ottla does not have.",
+        "Enables tiered storage in Kafka. Ottla does not support it.",
     ),
     topic(
         "retention.bytes",
@@ -287,7 +293,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "-1",
         Valid::AtLeast(-1),
         &[Synonym::of("log.retention.bytes")],
-        "How large a partition may grow before its oldest segments are deleted; -1: no limit.",
+        "The size to which a partition may grow before its oldest segments are deleted. -1 means no limit.",
     ),
     topic(
         "retention.ms",
@@ -299,7 +305,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
             Synonym::scaled("log.retention.minutes", 60_000),
             Synonym::scaled("log.retention.hours", 3_600_000),
         ],
-        "How long a segment is kept after its largest timestamp; -1: for ever.",
+        "How long a segment is retained after its largest timestamp. -1 means no limit.",
     ),
     topic(
         "segment.bytes",
@@ -307,7 +313,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "1073741824",
         Valid::AtLeast(1_048_576),
         &[Synonym::of("log.segment.bytes")],
-        "The size at which a segment is closed and the next one begun.",
+        "The size at which the log rolls to a new segment.",
     ),
     topic(
         "segment.index.bytes",
@@ -315,14 +321,14 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "10485760",
         Valid::AtLeast(4),
         &[Synonym::of("log.index.size.max.bytes")],
-        "The largest size of an index file; a segment is closed when its index is full.",
+        "The maximum size of an index file. The log rolls to a new segment when the index is full.",
     ),
     neutral(
         "segment.jitter.ms",
         ConfigKind::Long,
         "0",
         Valid::Only(&["0"], "Ottla closes segments at `segment.ms` exactly"),
-        "By how much `segment.ms` varies by chance; Ottla does not vary it.",
+        "The random jitter that Kafka subtracts from `segment.ms`. Ottla does not support jitter.",
     ),
     topic(
         "segment.ms",
@@ -333,7 +339,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
             Synonym::of("log.roll.ms"),
             Synonym::scaled("log.roll.hours", 3_600_000),
         ],
-        "The age at which a segment is closed, so that retention can reach it.",
+        "The age at which the log rolls to a new segment, so that retention can delete the old one.",
     ),
     topic(
         "unclean.leader.election.enable",
@@ -341,7 +347,8 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "false",
         Valid::Any,
         &[Synonym::of("unclean.leader.election.enable")],
-        "Whether a replica that may lack acknowledged records may lead when no other can. Loses data.",
+        "Whether a replica that may lack acknowledged records can be elected leader when no other replica is \
+         available. This can lose data.",
     ),
 ];
 
