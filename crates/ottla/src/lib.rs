@@ -37,7 +37,7 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// What went wrong and why, each thing said once: some errors name their cause themselves.
+/// Joins an error and its causes into one message, skipping causes that an outer error already includes.
 fn sentence(error: &anyhow::Error) -> String {
     let mut sentence = String::new();
     for cause in error.chain().map(ToString::to_string) {

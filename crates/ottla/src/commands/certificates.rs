@@ -1,4 +1,4 @@
-//! `ottla certificates`: a certificate authority for a cluster that has no other, and what it issues.
+//! `ottla certificates`: a certificate authority (CA) for clusters that do not have one.
 
 use std::{
     fs,
@@ -16,16 +16,16 @@ use transport::{Authority, Certificate, Holder};
 
 use crate::printable::print_line;
 
-/// In the authority's folder: its certificate, for `ssl.truststore.location`.
+/// The file name of the CA's certificate, for `ssl.truststore.location`.
 pub(super) const AUTHORITY: &str = "ca.pem";
-/// Beside it: its private key. Whoever has it can make members of the cluster.
+/// The file name of the CA's private key. Anyone who has it can issue node certificates.
 const AUTHORITY_KEY: &str = "ca.key";
-/// Where a node is found that is not said to be elsewhere.
+/// The default host names in a node's certificate.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// For how long certificates hold, in days, where nothing else is said.
+/// The default validity of a certificate, in days.
 const VALID_DAYS: u32 = 825;
-/// As above, of an authority.
+/// The default validity of a CA, in days.
 const AUTHORITY_DAYS: u32 = 3650;
 
 /// Make a certificate authority for a cluster, and certificates for its nodes and clients.
@@ -131,7 +131,7 @@ pub(super) fn create_authority(dir: &Path, name: &str, days: u32) -> anyhow::Res
     Ok(authority)
 }
 
-/// The authority in a folder, which is made where there is none.
+/// Loads the CA from a directory, or creates it if there is none.
 pub(super) fn authority_in(dir: &Path, name: &str) -> anyhow::Result<Authority> {
     if dir.join(AUTHORITY_KEY).exists() {
         load_authority(dir)
@@ -149,7 +149,7 @@ fn load_authority(dir: &Path) -> anyhow::Result<Authority> {
     Ok(Authority::from_pem(&read(AUTHORITY)?, &key)?)
 }
 
-/// What a node's certificate says. Without a host it is found on this machine alone.
+/// The subject of a node's certificate. Without hosts, it is valid only for the local machine.
 fn node_holder(node: BrokerId, mut hosts: Vec<String>) -> anyhow::Result<Holder> {
     ensure!(node.get() >= 0, "{node} is not a node id");
     if hosts.is_empty() {
@@ -180,13 +180,13 @@ fn issue(authority: &Authority, holder: &Holder, days: u32, out: &Path) -> anyho
     write(out, issued.key_store().expose(), 0o600)
 }
 
-/// Replaces a file as a whole: whoever reads it meanwhile sees the old one.
+/// Replaces a file atomically.
 fn write(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
     let mut name = path.as_os_str().to_owned();
     name.push(".new");
     let new = PathBuf::from(name);
     let write = || {
-        // One that a write left which was cut off may have other permissions.
+        // A temporary file left by an interrupted write may have the wrong permissions.
         if new.exists() {
             fs::remove_file(&new)?;
         }

@@ -1,4 +1,4 @@
-//! `ottla completions`: the command line, known to a shell.
+//! `ottla completions`: prints a shell completion script.
 
 use std::io::Write;
 use std::process::ExitCode;

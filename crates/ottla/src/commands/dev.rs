@@ -56,7 +56,7 @@ impl Dev {
                 ),
                 ("default.replication.factor", "1".to_owned()),
                 ("offsets.topic.replication.factor", "1".to_owned()),
-                // As in the file that Kafka ships for a first try: nobody waits for more members.
+                // As in Kafka's sample configuration, a new group does not wait for more members.
                 ("group.initial.rebalance.delay.ms", "0".to_owned()),
             ])
             .with_environment(std::env::vars())

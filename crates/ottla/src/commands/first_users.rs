@@ -1,4 +1,4 @@
-//! Kafka's words for the first users of a cluster: `SCRAM-SHA-256=[name=admin,password=secret]`.
+//! Parses a cluster's initial users in Kafka's syntax: `SCRAM-SHA-256=[name=admin,password=secret]`.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ struct FirstUser {
     credential: ScramCredential,
 }
 
-/// The users that a cluster is born with.
+/// The users that a cluster is bootstrapped with.
 #[derive(Debug, clap::Args)]
 pub(super) struct FirstUsers {
     /// An initial SCRAM user for a new cluster, as SCRAM-SHA-256=[name=admin,password=SECRET], or with salt,
@@ -40,7 +40,7 @@ impl FirstUsers {
 }
 
 impl FirstUsers {
-    /// What controllers are to find; `None` where nobody is named. No error says what was meant to be secret.
+    /// The credentials to store for the controllers, or `None` if no user is given. Errors never contain secrets.
     pub(super) fn credentials(&self) -> anyhow::Result<Option<FirstCredentials>> {
         let arguments = self.add_scram.iter().map(Secret::expose);
         let users: Vec<_> = arguments.map(first_user).collect::<anyhow::Result<_>>()?;

@@ -57,7 +57,7 @@ impl Format {
             std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
             match meta_properties::load(&dir)? {
                 None => {
-                    // First, so that a directory that is formatted has them.
+                    // Write the credentials first, so that every formatted directory has them.
                     if let Some(credentials) = &first_credentials
                         && metadata_dir == Some(&dir)
                     {

@@ -1,8 +1,8 @@
-//! `ottla format-quorum`: the birth of a cluster whose controllers' directories are all in reach.
+//! `ottla format-quorum`: bootstraps a cluster whose controller directories are all accessible from one place.
 //!
-//! Made for one-shot containers that run before every start. It formats the directories of a new cluster
-//! and never those of one that has run: there, a directory that is blank has vanished, and stays
-//! unformatted, so that its controller refuses to start instead of voting without its memory.
+//! It is meant for one-shot containers that run before every start. It formats only a new cluster. In a cluster that
+//! has run, a blank directory means data loss. It stays unformatted, so that its controller refuses to start instead of
+//! voting without its previous state.
 
 use std::{
     collections::BTreeMap,
@@ -47,7 +47,7 @@ pub(crate) struct FormatQuorum {
     first_users: FirstUsers,
 }
 
-/// A node and the names by which it is found.
+/// A node and its host names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Member {
     node_id: BrokerId,
@@ -102,7 +102,7 @@ impl fmt::Display for Seat {
     }
 }
 
-/// What a directory says about its controller.
+/// The state of a controller's directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Found {
     /// Nothing at all.
@@ -111,12 +111,12 @@ enum Found {
     Formatted { identity: MetaProperties, has_run: bool },
 }
 
-/// What there is to do.
+/// The action to take.
 #[derive(Debug, PartialEq, Eq)]
 enum Plan {
     /// No controller has run: format those that are blank, for this cluster if one of them knows it.
     Format(Option<ClusterId>),
-    /// The cluster lives; nothing may be formatted.
+    /// The cluster has run, so nothing may be formatted.
     Leave,
 }
 
@@ -152,7 +152,7 @@ impl FormatQuorum {
                 for (seat, _) in blank {
                     fs::create_dir_all(&seat.dir)
                         .with_context(|| format!("cannot create {}", seat.dir.display()))?;
-                    // First, so that a directory that is formatted has them.
+                    // Write the credentials first, so that every formatted directory has them.
                     if let Some(credentials) = &first_credentials {
                         credentials
                             .store(&seat.dir)
@@ -203,7 +203,7 @@ impl FormatQuorum {
     }
 }
 
-/// Reads what `dir` says. A directory with files and without an identity is an error.
+/// Inspects `dir`. A directory that has files but no identity is an error.
 fn look(dir: &Path) -> anyhow::Result<Found> {
     let mut has_more = false;
     match fs::read_dir(dir) {

@@ -12,7 +12,7 @@ use anyhow::Context;
 
 use crate::printable::print_line;
 
-/// Between two questions of `--wait`.
+/// The retry interval of `--wait`.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Asks a node whether it is ready. Exit code 0: it is; 1: it is not, or cannot be reached.
@@ -65,7 +65,7 @@ fn is_yes(answer: &str) -> bool {
     answer.split_whitespace().nth(1) == Some("200")
 }
 
-/// One HTTP/1.0 request; the answer ends with the connection.
+/// Sends one HTTP/1.0 request and reads the response until the connection closes.
 fn ask(address: &str, path: &str, timeout: Duration) -> anyhow::Result<String> {
     let mut last = None;
     for resolved in address

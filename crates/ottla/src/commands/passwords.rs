@@ -1,4 +1,4 @@
-//! Passwords: where they are read from, and what is kept of them.
+//! Reads passwords and derives SCRAM credentials from them.
 
 use std::fs;
 use std::io::{self, BufRead, IsTerminal, Write};
@@ -12,8 +12,8 @@ use security::scram::{ITERATIONS, ScramCredential, ScramMechanism};
 
 use crate::printable::eprint_line;
 
-/// Of a file: its first line. Without one a person is asked, twice; where nobody is there to be asked, standard input has
-/// the password as its first line.
+/// Reads a password from the first line of `file`. Without a file, it prompts twice on a terminal, or else reads the
+/// first line of standard input.
 pub(super) fn read(file: Option<&Path>, user: &str) -> anyhow::Result<Secret> {
     let password = if let Some(file) = file {
         let text = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
@@ -30,7 +30,7 @@ pub(super) fn read(file: Option<&Path>, user: &str) -> anyhow::Result<Secret> {
     Ok(password)
 }
 
-/// Asks without showing what is typed.
+/// Prompts with terminal echo turned off.
 fn ask(question: &str) -> anyhow::Result<Secret> {
     write!(io::stderr(), "{question}")?;
     io::stderr().flush()?;
@@ -55,7 +55,7 @@ fn line() -> anyhow::Result<Secret> {
     Ok(Secret::new(line.strip_suffix('\r').unwrap_or(line)))
 }
 
-/// What a cluster keeps of a password, under a new salt.
+/// Derives a SCRAM credential with a new salt.
 pub(super) fn credential(
     mechanism: ScramMechanism,
     iterations: u32,
@@ -65,7 +65,7 @@ pub(super) fn credential(
     credential_with(mechanism, salt.to_vec(), iterations, password)
 }
 
-/// What a cluster keeps of a password.
+/// Derives a SCRAM credential with the given salt.
 pub(super) fn credential_with(
     mechanism: ScramMechanism,
     salt: Vec<u8>,
@@ -81,7 +81,7 @@ pub(super) fn credential_with(
     ))
 }
 
-/// Refuses as many iterations as the cluster would.
+/// Validates the iteration count against the cluster's limits.
 pub(super) fn checked(iterations: u32) -> anyhow::Result<NonZeroU32> {
     let (least, most) = (ITERATIONS.start(), ITERATIONS.end());
     ensure!(
@@ -91,7 +91,7 @@ pub(super) fn checked(iterations: u32) -> anyhow::Result<NonZeroU32> {
     NonZeroU32::new(iterations).context("0 iterations")
 }
 
-/// The mechanism of this name, in any case of letters.
+/// Parses a mechanism name, ignoring case.
 pub(super) fn mechanism(name: &str) -> anyhow::Result<ScramMechanism> {
     let mut known = ScramMechanism::ALL.into_iter();
     let found = known.find(|known| known.name().eq_ignore_ascii_case(name));

@@ -1,9 +1,9 @@
-//! Where configuration values come from, and which one holds.
+//! The sources of configuration values and their precedence.
 //!
-//! The file has Kafka's keys. An environment variable `OTTLA_NODE_ID` stands for `node.id`; `--set
-//! key=value` beats both. A key that nobody knows is an error that names the nearest known one; a key
-//! that Kafka has and Ottla does not is a warning. So is a variable that stands for no key: Kubernetes gives
-//! every container beside a service named `ottla` an `OTTLA_PORT` and an `OTTLA_SERVICE_HOST`.
+//! The file uses Kafka's keys. The environment variable `OTTLA_NODE_ID` overrides `node.id`, and `--set key=value`
+//! overrides both. An unknown key is an error that suggests the closest known key. A Kafka key that Ottla does not
+//! support is a warning. So is an unknown variable, because Kubernetes sets `OTTLA_PORT` and `OTTLA_SERVICE_HOST` in
+//! every container next to a service named `ottla`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,13 +36,13 @@ const RESERVED: [&str; 5] = [
 /// Validated keys and values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Properties {
-    /// As they were written; where a secret was, it says that it is hidden.
+    /// The values as written, with secrets redacted.
     pub(crate) values: BTreeMap<String, String>,
-    /// Passwords and keys, which go nowhere but to what needs them.
+    /// Passwords and keys, which are passed only to the code that needs them.
     pub(crate) secrets: BTreeMap<String, Secret>,
     /// Keys of Kafka's that have no effect here.
     pub(crate) without_effect: Vec<String>,
-    /// Variables of the environment that begin like ours and stand for no key.
+    /// `OTTLA_` environment variables that match no key.
     pub(crate) strange_variables: Vec<String>,
 }
 

@@ -68,8 +68,8 @@ impl ProtocolMap {
         Ok(Self(read.collect::<anyhow::Result<_>>()?))
     }
 
-    /// The protocol of the listener of this name, in upper case. One that the map does not have is what it is called,
-    /// such as SSL, or else `otherwise`.
+    /// The protocol of the listener with this upper-case name. A listener that is not in the map uses its name as the
+    /// protocol, such as SSL, or else `otherwise`.
     pub(crate) fn of(&self, name: &str, otherwise: SecurityProtocol) -> SecurityProtocol {
         let mapped = self.0.get(name).copied();
         mapped
@@ -77,7 +77,7 @@ impl ProtocolMap {
             .unwrap_or(otherwise)
     }
 
-    /// As above, for a port of clients.
+    /// The protocol of a client listener.
     pub(crate) fn of_clients(&self, name: &str) -> SecurityProtocol {
         self.of(name, SecurityProtocol::Plaintext)
     }

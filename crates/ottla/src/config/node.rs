@@ -23,10 +23,10 @@ use super::{
     security::{authorizer, client_listener, node_tls},
 };
 
-/// How far a broker's internal port lies above its client port where no listener is named for it.
+/// The offset of a broker's internal port from its client port if no internal listener is configured.
 const INTERNAL_PORT_DISTANCE: u16 = 10_000;
 
-/// What a broker's internal port is called where no other name is given.
+/// The default name of a broker's internal listener.
 const INTERNAL: &str = "INTERNAL";
 
 /// `process.roles`.
@@ -36,25 +36,25 @@ struct RoleSet {
     controller: bool,
 }
 
-/// What the controller role is told.
+/// The controller role's configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct ControllerSettings {
     pub(crate) listen: HostPort,
-    /// Where others reach it.
+    /// The address at which other nodes reach the controller.
     pub(crate) advertised: HostPort,
     pub(crate) log_dir: PathBuf,
 }
 
-/// Everything one node is told.
+/// A node's complete configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeConfig {
     pub(crate) node_id: BrokerId,
     pub(crate) voters: Vec<ControllerVoter>,
-    /// These, and others whose ids are not known: whom to ask for the quorum.
+    /// The controllers to contact for quorum discovery: the voters, and bootstrap servers with unknown ids.
     pub(crate) known_controllers: Vec<ControllerVoter>,
     pub(crate) controller: Option<ControllerSettings>,
     pub(crate) broker: Option<BrokerConfig>,
-    /// The certificates by which nodes know each other.
+    /// The certificates with which nodes authenticate each other.
     pub(crate) node_tls: Option<NodeTlsSettings>,
     pub(crate) properties: Properties,
 }
@@ -231,7 +231,7 @@ fn controller(
         "advertised.listeners",
         reader.text("advertised.listeners").map_or("", |text| text),
     )?;
-    // One that is to be added to a quorum is in no list yet.
+    // A controller that will be added to a quorum is not in the voter list yet.
     let in_list = voters.iter().find(|voter| voter.id == node_id);
     let advertised = advertised
         .into_iter()
@@ -471,7 +471,7 @@ fn consumer_groups(reader: &Reader<'_>) -> anyhow::Result<ConsumerGroupSettings>
     Ok(settings)
 }
 
-/// What others are told of an address: of one that names no host, this machine's name, as in Kafka.
+/// The address to advertise. An empty host becomes this machine's host name, as in Kafka.
 fn reachable(address: &HostPort) -> HostPort {
     if names_no_host(address) {
         HostPort::new(own_host(), address.port)

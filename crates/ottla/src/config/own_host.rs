@@ -1,9 +1,9 @@
-//! By what name others find this machine.
+//! The default advertised host name.
 
 use std::net::{TcpListener, ToSocketAddrs};
 
-/// The machine's host name, where that leads to the machine; else `localhost`. A name that nobody resolves, or that
-/// belongs to another machine by now, would send every client astray.
+/// The machine's host name if it resolves to this machine, otherwise `localhost`. Clients could not connect to a name
+/// that does not resolve or that belongs to another machine.
 pub(super) fn own_host() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     if leads_here(&name) {

@@ -1,4 +1,4 @@
-//! `ottla acls`: list, add and remove them, and explain what follows from them.
+//! `ottla acls`: lists, adds and removes ACLs, and explains authorization decisions.
 
 use std::process::ExitCode;
 
@@ -11,7 +11,7 @@ use security::acl::{CLUSTER, Operation, PatternType, Permission, ResourceType};
 use super::{Format, Target, answer, check, failure, output::Rows};
 use crate::printable::{eprint_line, print_line};
 
-/// See, add and remove ACLs, and ask who may do what.
+/// Arguments of `ottla acls`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Acls {
     #[command(subcommand)]
@@ -99,7 +99,7 @@ struct Resource {
     cluster: bool,
 }
 
-/// What ACLs are added for.
+/// The resources to add ACLs for.
 #[derive(Debug, clap::Args)]
 struct Resources {
     /// A topic; '*' is every topic.
@@ -119,7 +119,7 @@ struct Resources {
     prefixed: bool,
 }
 
-/// What else ACLs have in common.
+/// The ACL filters other than the resource.
 #[derive(Debug, clap::Args)]
 struct Filter {
     /// Only for this principal, such as User:alice.
@@ -134,7 +134,7 @@ struct Filter {
 }
 
 impl Resource {
-    /// Its type and its name.
+    /// The resource's type and name.
     fn named(self) -> Option<(ResourceType, String)> {
         let cluster = self.cluster.then(|| CLUSTER.to_owned());
         [
@@ -149,7 +149,7 @@ impl Resource {
 }
 
 impl Resources {
-    /// Each with its type, its pattern and its name.
+    /// The type, pattern type and name of each resource.
     fn named(self) -> Vec<(ResourceType, PatternType, String)> {
         let pattern = if self.prefixed {
             PatternType::Prefixed
@@ -172,7 +172,7 @@ impl Resources {
 }
 
 impl Filter {
-    /// Together with a resource. `pattern` says how its name is meant.
+    /// Builds the request's filter. `pattern` is the pattern type of the resource name.
     fn wire(self, resource: Resource, pattern: &str) -> AdminAclFilter {
         let named = resource.named();
         let (resource_type, resource_name) = named.map_or_else(Default::default, |(resource_type, name)| {
@@ -269,7 +269,7 @@ fn every_acl(
                     resource_name: name.clone(),
                     principal: principal.clone(),
                     host: host.to_owned(),
-                    // A broker refuses what is none, and says which there are.
+                    // The broker rejects an unknown operation and lists the valid ones.
                     operation: Operation::from_text(operation)
                         .map_or_else(|| operation.clone(), |known| known.to_string()),
                     permission: permission.to_string(),

@@ -1,4 +1,4 @@
-//! `ottla balance`: what the cluster moves by itself, and why.
+//! `ottla balance`: shows which replicas the balancer is moving, and why.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -8,10 +8,10 @@ use serde_json::Value;
 
 use super::{Admin, Target, answer, bootstrap::call, lacking_room, output::Rows};
 
-/// Partitions that are named in one message.
+/// The maximum number of partitions named in one message.
 const NAMED: usize = 5;
 
-/// See which replicas the cluster moves by itself, and why.
+/// Arguments of `ottla balance`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Balance {
     #[command(subcommand)]

@@ -13,11 +13,11 @@ use crate::config::parse_address;
 
 /// For DNS, TCP and TLS together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longer than a broker waits for the nodes that it asks in turn.
+/// Longer than a broker's own timeout for the requests that it sends to other nodes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const LARGEST_ANSWER: usize = 64 << 20;
 
-/// Where the cluster is.
+/// The options for connecting to the cluster.
 #[derive(Debug, clap::Args)]
 pub(super) struct Bootstrap {
     /// Client ports of one or more brokers, as host:port,host:port.
@@ -30,7 +30,7 @@ pub(super) struct Bootstrap {
 }
 
 impl Bootstrap {
-    /// At least one, each once.
+    /// The bootstrap addresses without duplicates. Fails if there are none.
     pub(super) fn addresses(&self) -> anyhow::Result<Vec<String>> {
         let mut addresses = Vec::new();
         let entries = self.bootstrap_server.split(',').map(str::trim);
@@ -70,7 +70,7 @@ pub(super) async fn connect(config: &ClientConfig, address: &str) -> Result<Admi
     Ok(client.max_decoding_message_size(LARGEST_ANSWER))
 }
 
-/// Why a call brought no answer.
+/// Why a gRPC call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum CallError {
     #[error("the node is of an earlier release, is still opening its logs, or is not a broker")]
@@ -88,7 +88,7 @@ pub(super) enum CallError {
     Other(String),
 }
 
-/// Waits for an answer, for a bounded time.
+/// Waits for a response, with a timeout.
 pub(super) async fn call<T>(
     pending: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, CallError> {
@@ -105,7 +105,7 @@ pub(super) async fn call<T>(
         })
 }
 
-/// Runs a command to its end, and does not wait for name lookups that were given up.
+/// Runs a command to completion without waiting for abandoned DNS lookups.
 pub(super) fn block_on<T>(command: impl Future<Output = T>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;

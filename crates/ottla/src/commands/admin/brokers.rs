@@ -1,4 +1,4 @@
-//! `ottla brokers`: list, describe what their disks hold, drain, controlled shutdown, unregister.
+//! `ottla brokers`: list, describe log directories, drain, controlled shutdown, unregister.
 
 mod decommission;
 
@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::{Admin, Format, Target, answer, check, output::Rows};
 use crate::printable::{eprint_line, print_line};
 
-/// List brokers, see what their disks hold, stop one in order, forget one that is gone.
+/// Arguments of `ottla brokers`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Brokers {
     #[command(subcommand)]
@@ -155,7 +155,7 @@ impl Brokers {
     }
 }
 
-/// One row for each log directory, and one for each replica that lies aside.
+/// Prints one row for each log directory and each stray replica.
 async fn describe(mut client: Admin, ids: Vec<i32>, format: Format) -> anyhow::Result<ExitCode> {
     let ids = if ids.is_empty() {
         let listed = answer(client.list_brokers(ListBrokersRequest {}).await)?;

@@ -1,4 +1,4 @@
-//! The way into a secured cluster: `--command-config` names a file with the properties of Kafka's own tools.
+//! The security settings in the `--command-config` file, which uses the client properties of Kafka's tools.
 
 use std::{collections::HashMap, fs, path::Path, sync::Arc};
 
@@ -22,7 +22,7 @@ pub(super) struct ClientConfig {
     pub(super) security: ClientSecurity,
 }
 
-/// What a Kafka client with the same file would ask of a listener.
+/// The security settings that a Kafka client would use with this file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClientSecurity {
     pub(super) protocol: SecurityProtocol,
@@ -39,8 +39,7 @@ impl Default for ClientSecurity {
 }
 
 impl ClientConfig {
-    /// Reads a properties file. What says nothing about the connection's security is passed over: the file may be one
-    /// for Kafka's tools.
+    /// Reads a properties file. Keys unrelated to security are ignored, so a file for Kafka's tools works unchanged.
     pub(super) fn read(file: &Path) -> anyhow::Result<Self> {
         let properties = crate::config::read_client_properties(file)?;
         Self::of(&properties).with_context(|| format!("{} does not fit", file.display()))

@@ -1,4 +1,4 @@
-//! `ottla cluster`: nodes, roles, the active controller, who is behind.
+//! `ottla cluster`: shows nodes, roles, the active controller and controller lag.
 
 use std::process::ExitCode;
 

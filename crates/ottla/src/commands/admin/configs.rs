@@ -17,7 +17,7 @@ pub(crate) struct Configs {
     target: Target,
 }
 
-/// Whose configuration.
+/// The resource to describe or alter.
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
 struct Resource {

@@ -1,4 +1,4 @@
-//! `ottla features`: the levels that the cluster's nodes have agreed on.
+//! `ottla features`: shows and changes the finalized feature levels.
 
 use std::process::ExitCode;
 

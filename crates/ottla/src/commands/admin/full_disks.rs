@@ -1,10 +1,10 @@
-//! Why a topic's leaders take no records, where their disks are full.
+//! Explains produce failures that are caused by full disks on a topic's leaders.
 
 use protocol::grpc::v1::{DescribeBrokerRequest, DescribeTopicsRequest};
 
 use super::{Target, answer};
 
-/// The full disks of whoever leads the partition, or any partition of the topic: a sentence each.
+/// One message for each full disk on the leader of the partition, or of any partition of the topic.
 pub(crate) fn full_disks_of_leaders(
     target: &Target,
     topic: &str,

@@ -1,4 +1,4 @@
-//! `ottla leaders`: elect preferred leaders, or any living replica.
+//! `ottla leaders`: preferred and unclean leader election.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! Tries a login once, for commands whose Kafka client would try a wrong one for minutes.
+//! Checks credentials once, for commands whose Kafka client would retry wrong ones for minutes.
 
 use protocol::grpc::v1::ListTopicsRequest;
 use tonic::Code;
@@ -6,9 +6,9 @@ use tonic::Code;
 use super::{Target, answer};
 
 impl Target {
-    /// Fails where a broker refuses the login. Whatever else goes wrong may pass, and is for the caller's client to meet.
+    /// Fails if a broker rejects the credentials. Other errors may be transient and are left to the caller's client.
     pub(crate) fn check_login(&self) -> anyhow::Result<()> {
-        // Everybody may ask this, and is shown what it may see: no refusal is audited.
+        // Any principal may send this request, and the response is filtered, so no denial is written to the audit log.
         let asked = self.run(async |mut admin| Ok(admin.list_topics(ListTopicsRequest::default()).await));
         match asked {
             Ok(Err(status)) if status.code() == Code::Unauthenticated => answer(Err(status)),

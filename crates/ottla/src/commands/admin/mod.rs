@@ -1,4 +1,4 @@
-//! Administration over gRPC: what `ottla topics`, `groups`, `configs`, `acls` and their neighbours share.
+//! Code shared by the gRPC admin commands, such as `ottla topics`, `groups`, `configs` and `acls`.
 
 mod acls;
 mod balance;
@@ -62,7 +62,7 @@ pub(crate) use topics::Topics;
 pub(crate) use transactions::Transactions;
 pub(crate) use users::Users;
 
-/// Whom to ask, and how to print the answer.
+/// The connection and output options of the admin commands.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Target {
     /// Client ports of one or more brokers, as host:port,host:port. The first reachable one is used.
@@ -82,11 +82,11 @@ pub(crate) struct Target {
     pub(crate) command_config: Option<PathBuf>,
 }
 
-/// A connection to a broker, which says in each call who asks.
+/// An admin client that authenticates every call.
 type Admin = AdminClient<AuthenticatedChannel>;
 
 impl Target {
-    /// Connects to the first broker that answers.
+    /// Connects to the first reachable broker.
     async fn connect(&self) -> anyhow::Result<Admin> {
         let config = self.command_config.as_deref().map(ClientConfig::read);
         let ClientConfig { dialer, login, .. } = config.transpose()?.unwrap_or_default();
@@ -120,7 +120,7 @@ impl Target {
         }
     }
 
-    /// Runs one call to its end.
+    /// Connects and runs `call` to completion.
     fn run<T, F, Fut>(&self, call: F) -> anyhow::Result<T>
     where
         F: FnOnce(Admin) -> Fut,
@@ -134,7 +134,7 @@ impl Target {
     }
 }
 
-/// The answer of a call, or its status as a sentence.
+/// Unwraps a response, or turns its error status into a readable message.
 fn answer<T>(result: Result<tonic::Response<T>, tonic::Status>) -> anyhow::Result<T> {
     match result {
         Ok(response) => Ok(response.into_inner()),
@@ -144,7 +144,7 @@ fn answer<T>(result: Result<tonic::Response<T>, tonic::Status>) -> anyhow::Resul
                 status.message()
             )
         }
-        // It came from the connection, not from the broker.
+        // The error came from the transport, not from the broker.
         Err(status) if std::error::Error::source(&status).is_some() => bail!(
             "the connection broke before the answer came ({}): if the port asks for TLS, --command-config names a file \
              with security.protocol and what belongs to it",
@@ -154,7 +154,7 @@ fn answer<T>(result: Result<tonic::Response<T>, tonic::Status>) -> anyhow::Resul
     }
 }
 
-/// `None` where nothing went wrong, else Kafka's name of the error and its sentence.
+/// The Kafka error name and message, or `None` on success.
 fn failure(error: Option<&KafkaError>) -> Option<String> {
     let error = error.filter(|error| error.code != 0)?;
     let name = i16::try_from(error.code)
@@ -168,12 +168,12 @@ fn failure(error: Option<&KafkaError>) -> Option<String> {
     })
 }
 
-/// Fails with the error's sentence where there is one.
+/// Fails with the error's message if there is an error.
 fn check(error: Option<&KafkaError>) -> anyhow::Result<()> {
     failure(error).map_or(Ok(()), |sentence| bail!("{sentence}"))
 }
 
-/// Goes on only where a person accepts the loss that was told.
+/// Fails unless the user confirms the data loss that was just described.
 fn confirm(yes: bool) -> anyhow::Result<()> {
     if yes {
         return Ok(());
@@ -211,7 +211,7 @@ fn assigned(topics: &[AssignedTopic]) -> String {
     topics.iter().map(topic).collect::<Vec<_>>().join(" ")
 }
 
-/// Says what is missing from a list.
+/// Reports the brokers whose results are missing from a list.
 fn incomplete(unavailable: &[String]) -> ExitCode {
     for broker in unavailable {
         eprint_line!("ottla: the list is not complete: {broker}");
@@ -223,7 +223,7 @@ fn incomplete(unavailable: &[String]) -> ExitCode {
     }
 }
 
-/// Whose disks a copy waits for.
+/// Names the brokers whose full disks block a replica move.
 fn lacking_room(brokers: &[i32]) -> String {
     let full = brokers
         .iter()

@@ -1,4 +1,4 @@
-//! Times and durations as people write them, and as Kafka's tools want them.
+//! Parses times and durations in human-friendly formats and in those of Kafka's tools.
 
 use anyhow::{Context, ensure};
 
@@ -52,9 +52,9 @@ fn date_and_time(text: &str) -> Option<i64> {
     Some(days_since_1970(year, month, day) * DAY + of_day - east_of_utc(zone)?)
 }
 
-/// Milliseconds that clocks of a zone are ahead: of `Z`, `+01:00`, `-0530`, `+01`, or nothing at all.
+/// The UTC offset in milliseconds of `Z`, `+01:00`, `-0530`, `+01` or an empty string.
 fn east_of_utc(zone: &str) -> Option<i64> {
-    /// No clock of the world is farther away, as Java has it.
+    /// The largest UTC offset that Java accepts.
     const FARTHEST: i64 = 18 * HOUR;
     if matches!(zone, "" | "Z") {
         return Some(0);
@@ -185,7 +185,7 @@ fn whole(text: &str) -> Option<i64> {
     if digits { text.parse().ok() } else { None }
 }
 
-/// The digits behind a decimal point, as thousandths.
+/// Converts the digits after a decimal point to thousandths.
 fn thousandths(fraction: &str) -> Option<i64> {
     whole(fraction).filter(|_| fraction.len() <= FRACTION)?;
     whole(format!("{fraction:0<3}").get(..3)?)

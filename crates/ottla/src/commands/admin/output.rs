@@ -1,4 +1,4 @@
-//! Tables for people, JSON for programs: the same rows.
+//! Prints rows as a table or as JSON.
 
 use std::io::Write;
 
@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::printable::{printable, printable_json};
 
-/// How answers are printed.
+/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
     /// A table with headings.
@@ -42,12 +42,11 @@ impl Rows {
             Format::Table => self.table().to_string(),
             Format::Json => printable_json(&self.json()),
         };
-        // A reader that has seen enough, such as `head`, is no failure.
+        // A broken pipe, as with `| head`, is not a failure.
         let _ = writeln!(std::io::stdout(), "{text}");
     }
 
-    /// Prints to standard output; a table without a row is not worth its headings where the failure of
-    /// everything was said already.
+    /// Prints to standard output, but omits an empty table, because the errors have already been reported.
     pub(crate) fn print_if_any(self, format: Format) {
         if format == Format::Json || !self.rows.is_empty() {
             self.print(format);

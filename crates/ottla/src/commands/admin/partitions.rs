@@ -1,4 +1,4 @@
-//! `ottla partitions`: other brokers for replicas, how far that is, and a leader where all that had every record are gone.
+//! `ottla partitions`: reassigns replicas, shows reassignment progress, and recovers offline partitions.
 
 mod plan;
 mod recover;
@@ -16,10 +16,10 @@ use super::balance::{explanation, stuck_lines, stuck_replicas};
 use super::{Admin, Format, Target, answer, check, failure, lacking_room, or_none, output::Rows};
 use crate::printable::eprint_line;
 
-/// Between the two looks that give a rate.
+/// The interval between the two samples from which the transfer rate is computed.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Move replicas to other brokers, see how far that is, recover partitions that have lost theirs.
+/// Arguments of `ottla partitions`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Partitions {
     #[command(subcommand)]
@@ -161,7 +161,7 @@ async fn unpin(
     alter(client, partitions.into_iter().map(target).collect(), format).await
 }
 
-/// Asks for other replicas, and prints what becomes of each partition.
+/// Submits reassignments and prints the result for each partition.
 pub(super) async fn alter(
     mut client: Admin,
     partitions: Vec<PartitionTarget>,
@@ -249,7 +249,7 @@ async fn status(mut client: Admin, topics: Vec<String>, format: Format) -> anyho
     Ok(ExitCode::SUCCESS)
 }
 
-/// How far an exchange is, as far as the brokers say so.
+/// The progress of a reassignment, as reported by the brokers.
 #[derive(Debug, PartialEq, Eq)]
 struct Progress {
     of_bytes: Option<u64>,
@@ -258,7 +258,7 @@ struct Progress {
 }
 
 impl Progress {
-    /// `earlier` is what was copied one look before.
+    /// `earlier` is the amount copied at the previous sample.
     fn of(moved: &Reassignment, earlier: Option<u64>) -> Self {
         let new_copies = moved
             .adding

@@ -1,4 +1,4 @@
-//! `ottla quorum`: the controllers that vote on the metadata, and how they are exchanged while the cluster runs.
+//! `ottla quorum`: shows and changes the voters of the controller quorum while the cluster runs.
 
 mod recover;
 
@@ -34,7 +34,7 @@ enum Action {
     Recover(recover::Recover),
 }
 
-/// What a broker is asked for.
+/// The subcommands that send a request to a running broker.
 #[derive(Debug, clap::Subcommand)]
 enum Online {
     /// Show the voters, the leader, and each controller's and broker's position in the metadata log.
@@ -106,7 +106,8 @@ impl Quorum {
     }
 }
 
-/// The new one first, so that there are never fewer votes than before; but a node id stands for one disk at a time.
+/// Adds the new voter first, so that the voter count never drops. If both have the same node id, the old one is removed
+/// first, because a node id can have only one directory at a time.
 async fn replace(client: &mut Admin, node: i32, address: &str, patience: &Patience) -> anyhow::Result<()> {
     let mut added = add(client, address, patience).await?;
     let is_taken = |added: &AddControllerResponse| {

@@ -1,4 +1,4 @@
-//! `ottla quotas`: how much users, clients and addresses may ask of each broker.
+//! `ottla quotas`: per-broker quotas for users, clients and IP addresses.
 
 use std::{collections::HashMap, process::ExitCode};
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::{Target, answer, check, output::Rows, pairs};
 use crate::printable::print_line;
 
-/// See, set and remove quotas: how much users, clients and addresses may ask of each broker.
+/// Arguments of `ottla quotas`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Quotas {
     #[command(subcommand)]
@@ -87,7 +87,7 @@ impl Entity {
         })
     }
 
-    /// Refuses none at all: one that is changed must be named.
+    /// Fails if no entity is given, because a change requires one.
     fn named(self) -> anyhow::Result<QuotaEntity> {
         let entity = self.wire()?;
         ensure!(
@@ -160,9 +160,9 @@ fn list(target: &Target, entity: QuotaEntity) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Bytes are whole.
+/// Formats whole numbers, such as byte rates, without a fraction.
 fn number(value: f64) -> Value {
-    // As far as a float has every whole number.
+    // Below this limit, an `f64` represents every integer exactly.
     if value.fract() == 0.0 && value < 9e15 {
         (value as i64).into()
     } else {
@@ -170,7 +170,7 @@ fn number(value: f64) -> Value {
     }
 }
 
-/// A part as Kafka's tools write it.
+/// Formats one entity component as Kafka's tools do.
 fn part(name: Option<&str>) -> Value {
     match name {
         None => Value::Null,

@@ -1,4 +1,4 @@
-//! `ottla transactions`: list, describe, find those that hang, abort.
+//! `ottla transactions`: list, describe, find hanging transactions, abort.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `ottla users`: who can log in with a password, and giving somebody one.
+//! `ottla users`: manages SCRAM credentials.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -9,7 +9,7 @@ use super::{Target, answer, check, output::Rows};
 use crate::commands::passwords;
 use crate::printable::print_line;
 
-/// See who can log in with a password, and give or take one.
+/// Arguments of `ottla users`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Users {
     #[command(subcommand)]

@@ -1,21 +1,21 @@
-//! What a consumer that goes on has to complain about: the library says it again and again.
+//! Rate-limits the consumer's non-fatal errors, which librdkafka reports repeatedly.
 
 use std::{
     collections::HashMap,
     time::{Duration, Instant},
 };
 
-/// How often the same is said.
+/// The minimum interval between identical messages.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// What was said, and when. There are as many sentences as Kafka has errors.
+/// When each message was last printed. Its size is bounded by the number of Kafka error codes.
 #[derive(Debug, Default)]
 pub(super) struct Complaints {
     said: HashMap<String, Instant>,
 }
 
 impl Complaints {
-    /// Whether to say this now: it was not said lately.
+    /// Whether to print this message, which is the case unless it was printed recently.
     pub(super) fn is_due(&mut self, sentence: &str, now: Instant) -> bool {
         let lately = |said: &Instant| now.saturating_duration_since(*said) < AGAIN;
         if self.said.get(sentence).is_some_and(lately) {

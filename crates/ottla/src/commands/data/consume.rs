@@ -1,4 +1,4 @@
-//! `ottla consume`: one line a record, from partitions that are assigned here, or as a member of a group.
+//! `ottla consume`: prints one line per record, from manually assigned partitions or as a group member.
 
 use std::{
     process::ExitCode,
@@ -23,12 +23,12 @@ use super::{
 use crate::printable::eprint_line;
 use crate::roles::signals;
 
-/// How long one look for a record takes: a signal is noticed by then.
+/// The poll timeout, which bounds the delay in noticing a signal.
 const LOOK: Duration = Duration::from_millis(200);
 /// How often a group's offsets are committed, as Kafka's `auto.commit.interval.ms` has it by default.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long the last commit may take, where a rebalance is under way.
+/// How long the final commit may take during a rebalance.
 const LAST_COMMIT: Duration = Duration::from_secs(30);
 
 /// Print the records of topics as lines on standard output.
@@ -101,16 +101,16 @@ impl Consume {
         };
         signals.shutdown_background();
         match consumed {
-            // A reader that has seen enough, such as `head`.
+            // The reader closed the pipe, as `head` does.
             Err(error) if is_broken_pipe(&error) => Ok(ExitCode::SUCCESS),
             consumed => consumed.map(|()| ExitCode::SUCCESS),
         }
     }
 
-    /// Reads partitions that are assigned here.
+    /// Consumes manually assigned partitions.
     fn assigned(&self, stop: &CancellationToken) -> anyhow::Result<()> {
         let mut config = self.config()?;
-        // No group coordinates; the name is a formality of the library.
+        // No group is joined, but librdkafka requires a group id.
         config
             .set("group.id", "ottla-consume")
             .set("enable.auto.commit", "false")
@@ -132,11 +132,10 @@ impl Consume {
         self.print(&consumer, stop)
     }
 
-    /// Reads what the group gives this member, and leaves the group at the end.
+    /// Consumes as a group member, and leaves the group at the end.
     fn as_member(&self, group: &str, stop: &CancellationToken) -> anyhow::Result<()> {
         let mut config = self.config()?;
-        // As Kafka's consumers have it unless they are told otherwise, but of what was printed: so it is done
-        // here.
+        // Auto-commit is on by default, as in Kafka. It is implemented here so that only printed records are committed.
         let commits = commits(&config)?;
         config
             .set("group.id", group)
@@ -151,7 +150,7 @@ impl Consume {
             .context("cannot make a consumer")?;
         let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
         consumer.subscribe(&topics).context("cannot subscribe")?;
-        // Dropped, the consumer leaves the group, whatever came of it.
+        // Dropping the consumer leaves the group, on success or failure.
         self.print(&consumer, stop)
     }
 
@@ -209,7 +208,7 @@ impl Consume {
         }
     }
 
-    /// Prints what comes until there is enough, or `stop`; then commits what was printed.
+    /// Prints records until the limit is reached or `stop` is cancelled, then commits their offsets.
     fn print(&self, consumer: &BaseConsumer<Printing>, stop: &CancellationToken) -> anyhow::Result<()> {
         let printing = consumer.context();
         let mut complaints = Complaints::default();
@@ -220,7 +219,7 @@ impl Consume {
                 .interval()
                 .is_some_and(|interval| committed.elapsed() >= interval)
             {
-                // What could not be committed now is committed with what comes after it.
+                // The next commit covers the offsets of a failed one.
                 match printing.commit(consumer) {
                     Err(error) if is_broken_pipe(&error) => return Err(error),
                     Err(error) if !comes_too_early(&error) => {
@@ -264,8 +263,8 @@ impl Consume {
     }
 }
 
-/// Commits what was printed, before the member leaves. Where the group is being shared anew it takes a moment: the
-/// library goes on with that by itself.
+/// Commits the printed offsets before the member leaves. During a rebalance it waits for librdkafka to finish
+/// rejoining.
 fn commit_at_last(consumer: &BaseConsumer<Printing>) -> anyhow::Result<()> {
     let deadline = Instant::now() + LAST_COMMIT;
     loop {
@@ -276,7 +275,8 @@ fn commit_at_last(consumer: &BaseConsumer<Printing>) -> anyhow::Result<()> {
     }
 }
 
-/// Whether one broker cannot be reached: others lead its partitions, or will. Where all are away, another error says so.
+/// Whether the error concerns a single unreachable broker, whose partitions will fail over. A different error reports
+/// that all brokers are down.
 fn is_of_one_broker(error: &KafkaError) -> bool {
     let code = error.rdkafka_error_code();
     matches!(
@@ -285,7 +285,7 @@ fn is_of_one_broker(error: &KafkaError) -> bool {
     )
 }
 
-/// Whether a member of a group goes on after this: brokers come back, and topics may come to be.
+/// Whether a group member continues after this error, because brokers may return and topics may be created.
 fn passes(error: &KafkaError) -> bool {
     match error {
         KafkaError::MessageConsumptionFatal(_) => false,

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail};
 
-/// How lines are cut.
+/// The options that define the line format.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct LineFormat {
     /// The separator between key and value. Without it, lines have no key.
@@ -13,7 +13,7 @@ pub(crate) struct LineFormat {
     pub(crate) headers: bool,
 }
 
-/// A line, cut.
+/// A parsed line.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Line<'a> {
     pub(crate) headers: Vec<(&'a str, &'a str)>,
@@ -22,7 +22,7 @@ pub(crate) struct Line<'a> {
 }
 
 impl LineFormat {
-    /// Cuts a line; what the options ask for must be there.
+    /// Parses a line. Fails if a part that the options require is missing.
     pub(crate) fn parse<'a>(&self, line: &'a str) -> anyhow::Result<Line<'a>> {
         let (headers, rest) = if self.headers {
             let (headers, rest) = line

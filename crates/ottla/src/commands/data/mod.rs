@@ -57,7 +57,7 @@ impl Client {
         Ok(config)
     }
 
-    /// The same cluster, to be asked about itself.
+    /// The same connection options, for admin requests.
     fn target(&self) -> Target {
         Target {
             bootstrap_server: self.bootstrap_server.clone(),

@@ -38,12 +38,12 @@ pub(super) enum Commits {
     Every(Duration),
 }
 
-/// A consumer's lines. The library calls it when partitions come and go.
+/// The consumer context that prints records and handles librdkafka's rebalance callbacks.
 #[derive(Debug)]
 pub(super) struct Printing {
     format: LineFormat,
     commits: Commits,
-    /// Whether the group has given this member its share.
+    /// Whether this member has received an assignment.
     joined: AtomicBool,
     printed: Mutex<Printed>,
 }
@@ -56,12 +56,12 @@ struct Printed {
     reached: Reached,
 }
 
-/// How far the partitions were read.
+/// The read positions of the partitions.
 #[derive(Debug, Default)]
 struct Reached {
     /// The offset after the last record that was printed and is not committed, by topic and partition.
     next: BTreeMap<String, BTreeMap<i32, i64>>,
-    /// Partitions that have nothing more for now. Who asks reads a single topic.
+    /// The partitions that are at their end. Only used when a single topic is consumed.
     at_end: BTreeSet<i32>,
 }
 
@@ -89,7 +89,7 @@ impl Printing {
         }
     }
 
-    /// Whether the group has given this member its share, which may be nothing.
+    /// Whether this member has received an assignment, which may be empty.
     pub(super) fn has_joined(&self) -> bool {
         self.joined.load(Ordering::Relaxed)
     }
@@ -185,7 +185,7 @@ impl Reached {
         }
     }
 
-    /// Another member reads these partitions from now on.
+    /// Forgets revoked partitions.
     fn gave_up(&mut self, revoked: &TopicPartitionList) {
         for partition in revoked.elements() {
             self.at_end.remove(&partition.partition());
@@ -206,7 +206,7 @@ impl Reached {
     }
 }
 
-/// Whether a commit came while the group's members change, or its coordinator does: a moment later it is taken.
+/// Whether a commit failed because of a rebalance or a coordinator change, and can be retried.
 pub(super) fn comes_too_early(error: &anyhow::Error) -> bool {
     let of_group = |cause: &KafkaError| {
         matches!(
@@ -227,7 +227,7 @@ pub(super) fn comes_too_early(error: &anyhow::Error) -> bool {
         .any(|cause| cause.downcast_ref::<KafkaError>().is_some_and(of_group))
 }
 
-/// Whether standard output has a reader no more, such as `head` that has seen enough.
+/// Whether the reader of standard output has closed the pipe, as `head` does.
 pub(super) fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let of_pipe = |cause: &io::Error| cause.kind() == ErrorKind::BrokenPipe;
     error
@@ -244,7 +244,7 @@ impl ClientContext for Printing {
 }
 
 impl ConsumerContext for Printing {
-    /// Partitions that another member gets begin there where this one stopped.
+    /// Commits before partitions are revoked, so that their next owner resumes where this member stopped.
     fn pre_rebalance(&self, consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         if let Rebalance::Revoke(revoked) = rebalance {
             self.joined.store(false, Ordering::Relaxed);
@@ -253,8 +253,8 @@ impl ConsumerContext for Printing {
             {
                 eprint_line!("ottla: offsets were not committed before a rebalance: {error:#}");
             }
-            // Whatever became of it: what is not ours any more is not ours to commit. The others stay, where
-            // the group gives up no more than it must.
+            // Revoked partitions must not be committed later, even if this commit failed. A cooperative rebalance keeps
+            // the rest.
             self.printed().reached.gave_up(revoked);
         }
     }

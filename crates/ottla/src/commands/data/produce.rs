@@ -55,7 +55,7 @@ impl Counts {
         self.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Of how many it is known what became of them.
+    /// The number of records that were acknowledged or have failed.
     pub(super) fn settled(&self) -> u64 {
         self.acknowledged() + self.failed.load(Ordering::Relaxed)
     }
@@ -80,7 +80,7 @@ impl ProducerContext for Deliveries {
                 self.0.acknowledged.fetch_add(1, Ordering::Relaxed);
             }
             Err((error, message)) => {
-                // The first failures say why; a count says how many.
+                // Only the first failures are printed. The rest are counted.
                 if self.0.failed.fetch_add(1, Ordering::Relaxed) < 5 {
                     eprint_line!(
                         "ottla: a record for partition {} failed: {error}",
@@ -95,7 +95,7 @@ impl ProducerContext for Deliveries {
 impl Produce {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let mut config = self.client.config()?;
-        // What the command line says goes first; these are defaults.
+        // These are defaults. Properties from the command line take precedence.
         for (key, value) in [
             ("acks", "all"),
             ("enable.idempotence", "true"),

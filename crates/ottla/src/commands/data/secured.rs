@@ -1,4 +1,4 @@
-//! The way into a secured cluster, for librdkafka: from the properties of Kafka's own tools.
+//! Translates the security properties of Kafka's tools into librdkafka settings.
 
 use std::{collections::HashMap, path::Path};
 
@@ -8,7 +8,7 @@ use security::{Secret, jaas::LoginModule};
 
 use super::token;
 
-/// Java's keys that librdkafka has under another name, and that take the same.
+/// Java client keys that librdkafka supports under another name, with the same values.
 const RENAMED: [(&str, &str); 7] = [
     ("ssl.truststore.location", "ssl.ca.location"),
     ("ssl.truststore.certificates", "ssl.ca.pem"),
@@ -19,8 +19,8 @@ const RENAMED: [(&str, &str); 7] = [
     ("sasl.mechanism", "sasl.mechanism"),
 ];
 
-/// Tells `config` what the file says of the connection's security. The rest is passed over: the file may be one for
-/// Kafka's tools.
+/// Applies the file's security settings to `config`. Other keys are ignored, so a file for Kafka's tools works
+/// unchanged.
 pub(super) fn secure(config: &mut ClientConfig, file: &Path) -> anyhow::Result<()> {
     let properties = crate::config::read_client_properties(file)?;
     let translated = translate(&properties).with_context(|| format!("{} does not fit", file.display()))?;

@@ -1,4 +1,4 @@
-//! Says, once, that nothing of what is written is acknowledged, and why: the library tries on for minutes without a word.
+//! Warns once if no records are being acknowledged, and gives the reason. librdkafka retries silently for minutes.
 
 use std::{
     sync::Arc,
@@ -10,11 +10,11 @@ use super::produce::Counts;
 use crate::commands::admin::{Target, full_disks_of_leaders};
 use crate::printable::eprint_line;
 
-/// After so long without an acknowledgement.
+/// The time without an acknowledgement after which the warning is printed.
 const SILENT: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
-/// Looks on until it has said something, or the process ends.
+/// Watches the counts until it has printed a warning or the process exits.
 pub(super) fn watch(counts: Arc<Counts>, target: Target, topic: String, partition: Option<i32>) {
     thread::spawn(move || {
         let (mut settled, mut since) = (0, Instant::now());
@@ -25,7 +25,7 @@ pub(super) fn watch(counts: Arc<Counts>, target: Target, topic: String, partitio
                 (settled, since) = (now, Instant::now());
             }
         }
-        // Whoever may not ask for the reason is told that much.
+        // A user who is not authorized to query the reason still gets the warning.
         let full = full_disks_of_leaders(&target, &topic, partition).unwrap_or_default();
         let silence = format!("nothing was acknowledged for {} s, trying on", SILENT.as_secs());
         let told: Vec<String> = [silence].into_iter().chain(full).collect();

@@ -1,4 +1,4 @@
-//! OAUTHBEARER for librdkafka: the token is read from a file, again and again, since whoever wrote it renews it there.
+//! OAUTHBEARER for librdkafka. The token file is reread regularly, because an external process renews it.
 
 use std::{
     error::Error,
@@ -11,7 +11,8 @@ use rdkafka::client::OAuthToken;
 /// librdkafka hands this property to [`read`]: it holds the file's path.
 pub(super) const FILE_PROPERTY: &str = "sasl.oauthbearer.config";
 
-/// The library asks again before this is over. When a login really ends is told by the broker.
+/// The token lifetime reported to librdkafka, which refreshes before it ends. The broker reports the real session
+/// expiry.
 const READ_AGAIN: Duration = Duration::from_secs(30);
 
 /// The token that is in the file now.

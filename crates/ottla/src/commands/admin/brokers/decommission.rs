@@ -1,5 +1,5 @@
-//! `ottla brokers decommission`: a broker hands over what it holds, ends, and is forgotten. Each step looks at where the
-//! cluster stands, so that the command goes on where an earlier one ended.
+//! `ottla brokers decommission`: drains, shuts down and unregisters a broker. Each step checks the cluster's current
+//! state, so an interrupted command can be run again.
 
 use std::{process::ExitCode, time::Duration};
 
@@ -13,10 +13,10 @@ use super::{Admin, answer, check};
 use crate::commands::admin::balance::{stuck_lines, stuck_replicas};
 use crate::printable::print_line;
 
-/// How often it is looked how far the broker is.
+/// The interval between progress checks.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Has the broker hand over its replicas, where the others have room for them.
+/// Starts draining the broker if the other brokers have room for its replicas.
 pub(super) async fn drain(client: &mut Admin, id: i32) -> anyhow::Result<()> {
     check_room(client, id).await?;
     let request = AdminDrainBrokerRequest {
@@ -26,7 +26,7 @@ pub(super) async fn drain(client: &mut Admin, id: i32) -> anyhow::Result<()> {
     check(answer(client.admin_drain_broker(request).await)?.error.as_ref())
 }
 
-/// Refuses what would fill the other brokers' disks. One that does not answer counts as full.
+/// Fails if the replicas would fill the other brokers' disks. A broker that does not respond counts as full.
 async fn check_room(client: &mut Admin, id: i32) -> anyhow::Result<()> {
     let brokers = answer(client.list_brokers(ListBrokersRequest {}).await)?.brokers;
     let (mut to_move, mut free) = (0, 0);
@@ -35,7 +35,7 @@ async fn check_room(client: &mut Admin, id: i32) -> anyhow::Result<()> {
             broker_id: broker.broker_id,
             ..DescribeBrokerRequest::default()
         };
-        // A broker that is gone cannot say what it holds; the controller copies from the others.
+        // A broker that is down cannot report its size. The controller copies from the other replicas.
         let Ok(described) = client.describe_broker(request).await else {
             continue;
         };

@@ -1,4 +1,5 @@
-//! Takes one look at a cluster: the bootstrap servers, the addresses that they advertise, then every broker's diagnosis.
+//! Collects one observation of a cluster: the bootstrap servers, their advertised addresses, then every broker's
+//! diagnosis.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -14,7 +15,7 @@ use super::observation::{ClockOffset, Cluster, Contact, Observation, Outcome};
 use crate::commands::admin::bootstrap::{CallError, call, connect};
 use crate::commands::admin::{Admin, ClientConfig};
 
-/// A contact, and the connection where one was made.
+/// A connection attempt, and the connection if it succeeded.
 struct Attempt {
     contact: Contact,
     client: Option<Admin>,
@@ -36,7 +37,7 @@ pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> Obser
     }
 }
 
-/// The lower, the more a bootstrap server can say about its cluster. `None`: nothing.
+/// Ranks a bootstrap server by how much it can report about its cluster. Lower is better; `None` means nothing.
 fn rank(contact: &Contact) -> Option<u8> {
     match contact.outcome {
         Outcome::Answered(..) if contact.cluster_id().is_some() => Some(0),
@@ -87,8 +88,8 @@ async fn cluster(config: &ClientConfig, entry: &Contact, client: &Admin, bootstr
         });
     let advertised = join_all(advertised).await;
 
-    // A broker is asked directly where that is possible, since the internal ports may be what is broken. Otherwise the
-    // call is passed on over those, since its client port may be.
+    // Query a broker directly if possible, since the internal ports may be broken. Otherwise forward the request over
+    // the internal ports, since its client port may be broken.
     let direct: BTreeMap<BrokerId, &Admin> = advertised
         .iter()
         .filter_map(|(_, attempt)| attempt.as_ref())
@@ -133,7 +134,7 @@ fn advertised_addresses(entry: &Contact, registered: &[BrokerNode]) -> Vec<(Brok
             .map(|broker| (BrokerId(broker.broker_id), broker.address.clone()))
             .collect();
     }
-    // An earlier release does not say which listener this is: that is known only where there is no choice.
+    // An older release does not report the listener's name, so it is known only if there is a single candidate.
     registered
         .iter()
         .filter(|broker| !broker.fenced && broker.listeners.len() == 1)

@@ -41,11 +41,11 @@ impl Doctor {
                 } else {
                     report.to_string()
                 };
-                // A reader that has seen enough, such as `head`, is no failure.
+                // A broken pipe, as with `| head`, is not a failure.
                 let _ = writeln!(std::io::stdout(), "{text}");
                 report.verdict().into()
             }
-            // Not the 1 of other commands, which here says that the cluster has a problem.
+            // Other commands fail with exit code 1, but here 1 means that the cluster has a problem.
             Err(error) => {
                 eprint_line!("ottla: {}", crate::sentence(&error));
                 Verdict::Unknown.into()

@@ -1,4 +1,4 @@
-//! The facts of one look at a cluster.
+//! The data collected in one pass over a cluster.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::commands::admin::{bootstrap::CallError, client_config::ClientSecurity
 pub(super) struct Observation {
     pub(super) security: ClientSecurity,
     pub(super) bootstrap: Vec<Contact>,
-    /// `None`: no bootstrap server let this client in.
+    /// `None` if no bootstrap server accepted this client.
     pub(super) cluster: Option<Cluster>,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct Contact {
 pub(super) enum Outcome {
     Unreachable(ConnectFailure),
     Failed(CallError),
-    /// With the broker's clock against this machine's.
+    /// The broker responded. Includes its clock's offset from this machine's.
     Answered(DescribeListenerResponse, ClockOffset),
 }
 
@@ -44,7 +44,7 @@ pub(super) struct ClockOffset {
 pub(super) struct Cluster {
     /// The bootstrap server that was asked about the cluster.
     pub(super) entry: Contact,
-    /// Where it sends clients. `None`: that broker lacks the listener.
+    /// Each broker's advertised address. `None` if the broker lacks the listener.
     pub(super) advertised: BTreeMap<BrokerId, Option<Contact>>,
     pub(super) brokers: Result<Vec<BrokerNode>, CallError>,
     pub(super) health: Result<DescribeHealthResponse, CallError>,
@@ -79,14 +79,14 @@ impl Contact {
 }
 
 impl Cluster {
-    /// The diagnoses that there are.
+    /// The diagnoses that were received.
     pub(super) fn diagnosed(&self) -> impl Iterator<Item = (BrokerId, &DiagnoseBrokerResponse)> {
         self.diagnoses
             .iter()
             .filter_map(|(id, diagnosis)| Some((*id, diagnosis.as_ref().ok()?)))
     }
 
-    /// Fenced, and silent too: every further failure to reach it is the same problem.
+    /// Whether the broker is fenced and unresponsive. Further failures to reach it are then not reported separately.
     pub(super) fn is_down(&self, id: BrokerId) -> bool {
         let mut brokers = self.brokers.iter().flatten();
         brokers.any(|broker| broker.broker_id == id.get() && broker.fenced)

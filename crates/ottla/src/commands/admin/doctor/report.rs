@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::printable::printable;
 
-/// The kinds of problems; causes stand before their effects.
+/// The kinds of problems, with causes ordered before their effects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Check {
     Bootstrap,
@@ -62,9 +62,9 @@ impl Serialize for Check {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Level {
-    /// Clients are refused something.
+    /// Client requests are failing.
     Critical,
-    /// They are not yet.
+    /// Client requests are not failing yet.
     Warning,
     /// A risk that an operator may have chosen. It does not affect the verdict.
     Note,
@@ -75,7 +75,7 @@ pub(super) enum Level {
 pub(super) struct Finding {
     pub(super) level: Level,
     pub(super) check: Check,
-    /// What it is about. With `check`, it identifies the problem from look to look, while its figures change.
+    /// The affected resource. With `check`, it identifies the problem across observations while its numbers change.
     pub(super) subject: String,
     pub(super) problem: String,
     pub(super) next_step: String,
@@ -121,7 +121,7 @@ impl Report {
         });
     }
 
-    /// Keeps the findings that `earlier` has too. One that has only just appeared may pass, but rules out "healthy".
+    /// Keeps the findings that `earlier` also has. A new finding may be transient, but rules out a "healthy" verdict.
     pub(super) fn confirmed_by(mut self, earlier: &Self) -> Self {
         for finding in std::mem::take(&mut self.findings) {
             let mut seen = earlier.findings.iter();

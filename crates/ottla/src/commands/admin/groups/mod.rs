@@ -14,11 +14,10 @@ use serde_json::Value;
 use super::{Admin, Format, Target, answer, assigned, failure, incomplete, or_none, output::Rows};
 use crate::printable::eprint_line;
 
-/// Groups that are asked about at the same time: while a partition has no leader, each answer about it takes
-/// seconds.
+/// The number of groups described concurrently. Each request takes seconds while a partition has no leader.
 const AT_A_TIME: usize = 32;
 
-/// List and describe consumer groups, see how far they lag, set their offsets, delete them.
+/// Arguments of `ottla groups`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Groups {
     #[command(subcommand)]
@@ -132,16 +131,16 @@ impl Groups {
     }
 }
 
-/// What it means that a group is not there.
+/// How to handle a group that does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Missing {
-    /// It was asked for by its name.
+    /// The user named the group, so this is an error.
     Fails,
-    /// It was there a moment ago, and has been deleted since.
+    /// The group was just listed and has since been deleted.
     IsGone,
 }
 
-/// Asks about each group; what goes wrong goes to standard error and into the exit code.
+/// Describes each group. Failures go to standard error and set the exit code.
 async fn describe(
     client: &Admin,
     groups: Vec<String>,
@@ -226,7 +225,7 @@ fn print_members(groups: Vec<DescribeGroupResponse>, format: Format) {
     rows.print(format);
 }
 
-/// Its id, epoch, instance id, client, host, what it has and what it is to have.
+/// The member's id, epoch, instance id, client, host, assignment and target assignment.
 fn of_member(member: &GroupMember) -> [Value; 7] {
     [
         member.member_id.clone().into(),

@@ -1,4 +1,4 @@
-//! `ottla groups reset-offsets`: where to, for which partitions, and what came of it.
+//! `ottla groups reset-offsets`: resets a group's committed offsets and prints the result.
 
 use std::process::ExitCode;
 
@@ -10,7 +10,7 @@ use super::{Format, answer, failure};
 use crate::commands::admin::{Admin, check, moment, output::Rows};
 use crate::printable::eprint_line;
 
-/// Set what a group has committed. Says what it would do, unless told to --execute.
+/// Arguments of `ottla groups reset-offsets`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ResetOffsets {
     /// The group id. The group must have no members.
@@ -105,7 +105,7 @@ pub(super) async fn run(
     let (group, executed) = (request.group_id.clone(), request.execute);
     let reply = answer(client.reset_group_offsets(request).await);
     let reply = if executed {
-        // Unlike an answer that says so, none at all leaves open what was done.
+        // Without a response, it is unknown whether the reset was applied.
         reply.context("it may have been done: see `ottla groups lag` before you try again")?
     } else {
         reply?

@@ -1,4 +1,4 @@
-//! The file of `kafka-reassign-partitions`: which partition goes to which brokers.
+//! The reassignment JSON file of `kafka-reassign-partitions`.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ struct Entry {
     topic: String,
     partition: i32,
     replicas: Vec<i32>,
-    /// Directories on the brokers; `any` is where the cluster puts a replica by itself.
+    /// The log directories on the brokers. `any` lets the cluster choose.
     #[serde(default)]
     log_dirs: Vec<String>,
 }

@@ -1,5 +1,5 @@
-//! `ottla partitions recover`: partitions that no replica with every record can lead. The replicas' logs are compared,
-//! a person is told what may be lost, and the one that has most leads.
+//! `ottla partitions recover`: recovers partitions that have no complete replica left to lead them. It compares the
+//! replicas' logs, shows the possible data loss, and elects the most complete replica.
 
 use std::{collections::BTreeMap, process::ExitCode};
 
@@ -13,7 +13,7 @@ use protocol::grpc::v1::{
 use super::super::{Admin, Format, answer, check, confirm, failure, output::Rows};
 use crate::printable::{eprint_line, eprint_report};
 
-/// Which partitions are meant.
+/// Arguments of `ottla partitions recover`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Recover {
     /// The topic. Without --partition, all of its leaderless partitions are recovered.
@@ -30,7 +30,7 @@ pub(super) struct Recover {
     yes: bool,
 }
 
-/// What a replica's broker says of it.
+/// A replica's state, as reported by its broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Found {
     /// Its log: the epoch of the last record (even if that was deleted), where it begins, and where it ends.
@@ -39,13 +39,13 @@ enum Found {
         start: i64,
         end: i64,
     },
-    /// The broker answers and has no log of the partition.
+    /// The broker responded and has no log for the partition.
     Nothing,
-    /// The broker does not answer, for this reason.
+    /// The broker did not respond, for this reason.
     Silent(String),
 }
 
-/// A partition without a leader, and what there is of it.
+/// A leaderless partition and the state of its replicas.
 #[derive(Debug)]
 struct Case {
     topic: String,
@@ -96,7 +96,7 @@ impl Recover {
         Ok(code)
     }
 
-    /// The partitions that are meant and have no leader, with what their brokers say.
+    /// The selected partitions that have no leader, with the state of their replicas.
     async fn leaderless(&self, client: &mut Admin) -> anyhow::Result<Vec<Case>> {
         let request = DescribeTopicsRequest {
             names: self.topic.iter().cloned().collect(),
@@ -225,7 +225,7 @@ impl Case {
             Found::Nothing => Some((0, -1, 0)),
             Found::Silent(_) => None,
         };
-        // The first of equals: the order of the replicas is that of the preferred leaders.
+        // Ties go to the first replica, because replicas are in preferred leader order.
         let ranked = self.replicas.iter().rev();
         let ranked = ranked.filter_map(|(broker, found)| Some((rank(found)?, *broker, found)));
         let best = ranked.max_by_key(|(rank, ..)| *rank);
@@ -233,7 +233,7 @@ impl Case {
         best.or_else(|| self.substitute.map(|broker| (broker, &Found::Nothing)))
     }
 
-    /// What there is, and what may be lost.
+    /// Describes the replicas and the possible data loss.
     fn tell(&self) -> String {
         let choice = self.choice();
         let mut lines = vec![format!(

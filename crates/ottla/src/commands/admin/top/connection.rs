@@ -1,4 +1,4 @@
-//! Keeps a connection to one broker of the cluster, and turns to another when that one fails.
+//! Keeps a connection to one broker, and fails over to another if it breaks.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ pub(super) struct Brokers {
     config: ClientConfig,
     /// Never empty.
     bootstrap: Vec<String>,
-    /// The cluster's id and addresses, as last heard.
+    /// The most recently received cluster id and addresses.
     listener: Option<DescribeListenerResponse>,
     current: Option<Connection>,
 }
@@ -80,7 +80,7 @@ impl Brokers {
     async fn verify(&self, mut connection: Connection) -> Result<Verified, String> {
         let listener = match call(connection.client.describe_listener(DescribeListenerRequest {})).await {
             Ok(listener) => listener,
-            // Once a broker has answered this call, one that cannot is the worse choice: it may be starting.
+            // If another broker has served this call before, skip one that cannot: it may still be starting.
             Err(CallError::Unimplemented) if self.listener.is_none() => return Ok((connection, None)),
             Err(error) => return Err(error.to_string()),
         };

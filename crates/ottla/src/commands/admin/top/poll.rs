@@ -1,4 +1,4 @@
-//! Makes the console's calls again and again, and publishes each answer as it arrives.
+//! Polls the same calls as the console, and publishes each response as it arrives.
 
 use std::collections::HashSet;
 use std::convert::Infallible;
@@ -21,7 +21,7 @@ const LAG_FRESH_FOR: Duration = Duration::from_secs(5);
 /// Lag takes a call for each group, and there may be thousands: they take turns.
 const LAGS_PER_ROUND: usize = 100;
 const LAGS_AT_ONCE: usize = 8;
-/// After this no further group is asked in a round, so that a hanging coordinator does not hold up everything else.
+/// The time budget for lag requests in one round, so that a hanging coordinator does not delay other updates.
 const LAGS_FOR: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(mut brokers: Brokers, interval: Duration, snapshot: Sender<Snapshot>) -> Infallible {
@@ -113,7 +113,7 @@ async fn groups_and_lags(client: &Admin, snapshot: &Sender<Snapshot>) {
     snapshot.send_modify(|known| known.lags.extend(lags));
 }
 
-/// The groups whose turn it is: those that were never asked, then those that were asked longest ago.
+/// The groups to poll next: those never polled, then the least recently polled.
 pub(super) fn lags_due(known: &Snapshot, now: Instant) -> Vec<String> {
     let groups = known.groups.last.iter().flat_map(|listed| &listed.groups);
     let mut due: Vec<_> = groups

@@ -67,7 +67,7 @@ fn line(text: &str) -> Line<'static> {
     Line::from(printable(text))
 }
 
-/// Where the line has no room, it ends after a word and not within a number.
+/// Truncates a long line at a word boundary, never inside a number.
 fn whole_words(line: Line<'_>) -> Paragraph<'_> {
     Paragraph::new(line).wrap(Wrap { trim: true })
 }
@@ -80,7 +80,7 @@ fn color(level: HealthLevel) -> Color {
     }
 }
 
-/// An old "all is well" is never shown.
+/// The health summary. A stale "healthy" status is never shown.
 fn headline(known: &Snapshot) -> Line<'static> {
     match (&known.disconnected, &known.health.error, &known.health.last) {
         (Some(_), ..) => line("No broker answers; trying again. The data below is old.").red(),

@@ -22,13 +22,13 @@ pub(super) struct Snapshot {
     pub(super) quorum: Polled<AdminDescribeQuorumResponse>,
     pub(super) topics: Polled<ListTopicsResponse>,
     pub(super) groups: Polled<ListGroupsResponse>,
-    /// Of the brokers that told theirs.
+    /// The log directories of the brokers that reported them.
     pub(super) disks: HashMap<BrokerId, Vec<BrokerLogDirectory>>,
     /// By group.
     pub(super) lags: HashMap<String, Lag>,
 }
 
-/// The last answer to a call, which stays on the screen when the next one fails.
+/// The last response to a call. It stays on the screen if the next call fails.
 #[derive(Debug, Default)]
 pub(super) struct Polled<T> {
     pub(super) last: Option<T>,

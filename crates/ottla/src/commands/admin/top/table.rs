@@ -71,12 +71,12 @@ pub(super) struct Table {
     pub(super) sorted_by: usize,
     /// Each has a cell for every column.
     pub(super) rows: Vec<Vec<Cell>>,
-    /// What stands in place of the rows where there are none.
+    /// The text shown if there are no rows.
     pub(super) if_empty: &'static str,
 }
 
 impl Table {
-    /// With the rows that the user searches for, in the order that the user chose.
+    /// Applies the user's search and sort order.
     pub(super) fn arranged(mut self, view: &View) -> Self {
         if !view.search.is_empty() {
             let wanted = view.search.to_lowercase();
@@ -117,7 +117,7 @@ impl Table {
         widgets::Table::new(rows, widths).header(Row::new(titles).reversed())
     }
 
-    /// Leaves out the last columns where they have no room: a figure that is cut off would be a wrong one.
+    /// Drops trailing columns that do not fit, because a truncated number would be misleading.
     pub(super) fn fitted(mut self, width: u16) -> Self {
         let mut used = 0;
         let fitting = self.columns.iter().take_while(|column| {

@@ -45,7 +45,7 @@ pub(super) struct View {
 }
 
 impl View {
-    /// `Break`: the user wants to leave.
+    /// Handles a key press. Returns `Break` if the user quits.
     pub(super) fn press(&mut self, key: Key) -> ControlFlow<()> {
         match (self.mode, key) {
             (_, Key::Ctrl('c')) | (Mode::Browse, Key::Char('q')) => return ControlFlow::Break(()),

@@ -1,4 +1,4 @@
-//! Judges the way of a client: bootstrap servers, advertised addresses, DNS, security protocol, TLS and login.
+//! Checks a client's connection path: bootstrap servers, advertised addresses, DNS, security protocol, TLS and login.
 
 use std::net::IpAddr;
 
@@ -11,7 +11,7 @@ use crate::commands::admin::doctor::observation::{Cluster, Contact, Observation,
 use crate::commands::admin::doctor::report::{Check, Finding, Level, Report};
 use crate::commands::admin::{bootstrap::CallError, client_config::ClientSecurity};
 
-/// Who named an address.
+/// The origin of an address.
 #[derive(Clone, Copy)]
 enum Source {
     Bootstrap,
@@ -92,7 +92,7 @@ fn address(seen: &Observation, contact: &Contact, source: Source, report: &mut R
         }
     };
     let level = match (source, &contact.outcome) {
-        // Clients go on to the next one.
+        // Clients fall back to the next bootstrap server.
         (Source::Bootstrap, Outcome::Unreachable(_)) if seen.cluster.is_some() => Level::Warning,
         _ => Level::Critical,
     };
@@ -113,7 +113,7 @@ impl Source {
         }
     }
 
-    /// Where the address is changed.
+    /// The setting that defines the address.
     fn setting(self) -> String {
         match self {
             Self::Bootstrap => "--bootstrap-server".to_owned(),
@@ -210,7 +210,7 @@ fn wrong_broker(seen: &Observation, contact: &Contact, source: Source) -> Option
     Some(fault(source.check(), reason, next_step))
 }
 
-/// gRPC gets through with a login that is not needed, and has one way for all passwords. Kafka's clients do not.
+/// gRPC tolerates unneeded credentials and treats all password mechanisms alike. Kafka clients do not.
 fn wrong_security(listener: &DescribeListenerResponse, security: ClientSecurity) -> Option<Fault> {
     let (spoken, asked) = (&listener.security_protocol, security.protocol.name());
     if spoken != asked {
@@ -244,7 +244,7 @@ fn missing_listener(cluster: &Cluster, id: BrokerId) -> Option<Finding> {
     })
 }
 
-/// On the broker's own machine such an address works, so trying it shows nothing.
+/// Such an address works on the broker's own machine, so a connection attempt would not reveal the problem.
 fn localhost_fallbacks(cluster: &Cluster, report: &mut Report) {
     for (id, diagnosis) in cluster.diagnosed() {
         for listener in diagnosis

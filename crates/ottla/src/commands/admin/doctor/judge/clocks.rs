@@ -1,4 +1,4 @@
-//! Judges the clocks of the nodes and of this machine against the median of the nodes'.
+//! Compares the clocks of the nodes and of this machine with the median of the nodes' clocks.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::commands::admin::doctor::observation::{ClockOffset, Cluster, Outcome}
 use crate::commands::admin::doctor::report::{Check, Finding, Level, Report};
 use crate::commands::admin::units;
 
-/// As where a broker warns in its log.
+/// The clock skew at which a broker also logs a warning.
 const TOLERANCE_MS: u64 = 5_000;
 
 pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
@@ -22,7 +22,7 @@ pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
         .map(|(id, clock)| (Node::of(cluster, id).to_string(), clock));
     for (subject, clock) in nodes.chain([("this machine".to_owned(), ClockOffset::default())]) {
         let apart_ms = clock.ahead_ms.abs_diff(median.ahead_ms);
-        // A slow answer is not a wrong clock.
+        // Do not mistake a slow response for clock skew.
         let error_ms = clock.error_ms.saturating_add(median.error_ms).unsigned_abs();
         if apart_ms > TOLERANCE_MS + error_ms {
             let direction = if clock.ahead_ms > median.ahead_ms {
@@ -69,7 +69,7 @@ fn against_this_machine(cluster: &Cluster) -> BTreeMap<BrokerId, ClockOffset> {
     clocks
 }
 
-/// Of two in the middle, the one that is closer to this machine's.
+/// The median. With an even count, it is the middle value closer to this machine's clock.
 fn median(mut clocks: Vec<ClockOffset>) -> Option<ClockOffset> {
     clocks.sort_by_key(|clock| clock.ahead_ms);
     let middle = &clocks[clocks.len().checked_sub(1)? / 2..=clocks.len() / 2];

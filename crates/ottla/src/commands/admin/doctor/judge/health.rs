@@ -1,4 +1,5 @@
-//! Takes over the problems that the console shows (`DescribeHealth`): partitions, fenced brokers, full disks, voters, racks.
+//! Reports the problems from `DescribeHealth`, as the console does: partitions, fenced brokers, full disks, voters,
+//! racks.
 
 use protocol::BrokerId;
 use protocol::grpc::v1::{HealthLevel, HealthProblem, IsrShortfall};
@@ -62,7 +63,7 @@ fn subject(problem: &HealthProblem) -> String {
     }
 }
 
-/// In the broker's words.
+/// Builds a finding that uses the broker's own text.
 fn finding(check: Check, problem: &HealthProblem) -> Finding {
     Finding {
         level: match problem.level() {

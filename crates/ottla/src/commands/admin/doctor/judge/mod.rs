@@ -25,7 +25,7 @@ pub(super) fn judge(seen: &Observation) -> Report {
             clocks::judge(cluster, &mut report);
             versions::judge(cluster, &mut report);
             security::check(cluster, &mut report);
-            // After those: it leaves out what the others have said more exactly.
+            // Runs after the other checks, because it omits problems that they report more precisely.
             health::judge(cluster, &mut report);
             balance::check(cluster, &mut report);
             for (id, diagnosis) in &cluster.diagnoses {

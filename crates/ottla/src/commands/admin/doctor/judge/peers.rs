@@ -1,4 +1,4 @@
-//! Judges the connections between nodes: internal ports, and the quorum of controllers.
+//! Checks the connections between nodes: internal ports and the controller quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -106,7 +106,7 @@ fn quorum(cluster: &Cluster, report: &mut Report) -> BTreeSet<BrokerId> {
     absent.into_keys().collect()
 }
 
-/// Each controller, as a broker saw it that reached it, if any did.
+/// Each controller's status, preferably from a broker that reached it.
 pub(super) fn voters(cluster: &Cluster) -> BTreeMap<BrokerId, &PeerDiagnosis> {
     let mut voters = BTreeMap::new();
     let tried = cluster

@@ -1,4 +1,4 @@
-//! Judges what runs out: disk space, open files, and the validity of certificates.
+//! Checks disk space, open files and certificate expiry.
 
 use protocol::grpc::v1::{DiskDiagnosis, NodeProcess};
 

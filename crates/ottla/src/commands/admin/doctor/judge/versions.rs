@@ -1,4 +1,4 @@
-//! Judges whether all nodes run the same version.
+//! Checks that all nodes run the same version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
