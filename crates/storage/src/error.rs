@@ -1,4 +1,4 @@
-//! What can go wrong between a log and its disk.
+//! Storage errors.
 
 use std::{
     io,
@@ -7,10 +7,10 @@ use std::{
 
 use protocol::{DirectoryId, LeaderEpoch, Offset, batch::BatchError};
 
-/// What is wrong with bytes that should be a log.
+/// The kind of corruption found in a log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
-    /// The bytes are no whole, valid batch.
+    /// The bytes are not a complete, valid batch.
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// A batch does not come after the one before it.
@@ -21,7 +21,7 @@ pub enum Damage {
         /// The offset it has.
         found: Offset,
     },
-    /// A segment begins behind where the one before it ends. Not even compaction leaves such a gap.
+    /// There is a gap between two segments. Compaction never leaves such a gap.
     #[error("batches from offset {end} on are missing: the next segment begins at {next}")]
     Missing {
         /// Where the segment ends.
@@ -29,7 +29,7 @@ pub enum Damage {
         /// Where the next one begins.
         next: Offset,
     },
-    /// A batch is of an older leader than the one before it.
+    /// A batch has a lower leader epoch than the previous batch.
     #[error("batch has leader epoch {found} after epoch {latest}")]
     EpochWentBack {
         /// The epoch before it.
@@ -37,10 +37,10 @@ pub enum Damage {
         /// The batch's epoch.
         found: LeaderEpoch,
     },
-    /// A batch that was read claims offsets that were never given.
+    /// A batch has offsets beyond the log end offset.
     #[error("batch claims offset {offset}, but the log ends at {log_end}")]
     BeyondEnd {
-        /// The offset after the log's last.
+        /// The log end offset.
         log_end: Offset,
         /// The batch's last offset.
         offset: Offset,
@@ -55,47 +55,47 @@ pub enum Damage {
     },
 }
 
-/// Why a log could not do what it was asked.
+/// The error of a log operation.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The operating system refused a file operation.
+    /// A file operation failed.
     #[error("cannot {operation} {}: {source}", path.display())]
     Io {
-        /// What was tried, as a verb.
+        /// The operation, as a verb.
         operation: &'static str,
-        /// On which file or directory.
+        /// The file or directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The disk (or the quota) is full. Nothing was written; the log stays usable.
     #[error("no space left to {operation} {}", path.display())]
     NoSpace {
-        /// What was tried, as a verb.
+        /// The operation, as a verb.
         operation: &'static str,
-        /// On which file.
+        /// The file.
         path: PathBuf,
     },
     /// The process (or the machine) has no file descriptor left. The log stays usable.
     #[error("no file descriptor left to {operation} {}: raise `ulimit -n`", path.display())]
     TooManyOpenFiles {
-        /// What was tried, as a verb.
+        /// The operation, as a verb.
         operation: &'static str,
-        /// On which file.
+        /// The file.
         path: PathBuf,
     },
-    /// The log does not reach that offset, or no longer does.
+    /// The offset is below the log start offset or beyond the log end offset.
     #[error("offset {from} is outside the log, which holds {log_start} up to {log_end}")]
     OffsetOutOfRange {
         /// The offset asked for.
         from: Offset,
         /// First offset of the log.
         log_start: Offset,
-        /// The offset after the last.
+        /// The log end offset.
         log_end: Offset,
     },
-    /// Bytes that were written whole are no longer what they were. Never cut silently: the replica
-    /// goes offline and is rebuilt from its leader.
+    /// Data that was completely written is now corrupt. It is never silently truncated: the replica goes offline and is
+    /// rebuilt from its leader.
     #[error("{} is damaged at byte {position}: {damage}", path.display())]
     Corrupt {
         /// The segment file.
@@ -105,8 +105,8 @@ pub enum StorageError {
         /// What is wrong with it.
         damage: Damage,
     },
-    /// An fsync failed earlier, so what the disk holds is unknown. For good: only a restart, which
-    /// recovers from what is really there, brings the log back.
+    /// An earlier fsync failed, so the contents of the disk are unknown. The log stays failed until a restart recovers
+    /// it.
     #[error("log {} has failed and stays closed: {reason}", path.display())]
     Failed {
         /// The log's directory.
@@ -114,13 +114,13 @@ pub enum StorageError {
         /// The first failure.
         reason: String,
     },
-    /// The log directory that the replica belongs to is offline, or is none of this broker's.
+    /// The replica's log directory is offline, or does not belong to this broker.
     #[error("log directory {directory} of the replica is offline")]
     Offline {
         /// The directory.
         directory: DirectoryId,
     },
-    /// A log is to be replaced by one that is not, or no longer, its copy.
+    /// The log that should replace another is not, or is no longer, an exact copy of it.
     #[error("{} is not what the log holds that it is to replace", path.display())]
     NotTheSame {
         /// The directory of the copy.
@@ -135,7 +135,7 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// Sorts a system error into its variant: `result.map_err(StorageError::io("write", path))`.
+    /// Maps an I/O error to the matching variant: `result.map_err(StorageError::io("write", path))`.
     pub fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| {
             let path = path.to_owned();
@@ -155,14 +155,13 @@ impl StorageError {
         }
     }
 
-    /// Whether the machine lacks something that may come back by itself.
+    /// Whether disk space or file descriptors ran out, which may be transient.
     pub fn is_exhaustion(&self) -> bool {
         matches!(self, Self::NoSpace { .. } | Self::TooManyOpenFiles { .. })
     }
 
-    /// Whether the disk itself refuses, so that nothing on it can be relied on: an I/O error, a read-only
-    /// file system, a directory that may not be used. One file that is missing or in the way says nothing
-    /// of its disk, and one that was cut short neither.
+    /// Whether the error indicates a failed disk: an I/O error, a read-only file system or an inaccessible directory. A
+    /// single missing, conflicting or truncated file does not.
     pub fn is_failing_disk(&self) -> bool {
         let Self::Io { source, .. } = self else {
             return false;

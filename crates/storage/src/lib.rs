@@ -1,48 +1,50 @@
-//! Ottla's disk: one [`Log`] per partition, a [`LogManager`] per broker, a [`Flusher`] for all.
+//! The storage layer: one [`Log`] per partition, one [`LogManager`] per broker, and one shared [`Flusher`].
 //!
-//! **Owns** every byte in the log directories: segments, indexes and producer snapshots in Kafka's
-//! format ([`mod@format`]), leader epochs, checkpoints, identity and shutdown files, high-watermark hints.
-//! What it calls durable has been through fdatasync, or, where `flush.messages` says so, is in the page
-//! cache; what it finds damaged it never repairs by guessing.
+//! This crate owns every file in the log directories: segments, indexes and producer snapshots in Kafka's format
+//! ([`mod@format`]), leader epochs, checkpoints, identity and shutdown files, and high-watermark hints. "Durable" means
+//! that the data has been through fdatasync, or is in the page cache if `flush.messages` allows that. Damaged data is
+//! never repaired by guessing.
 //!
-//! **Never** decides: who leads, what is committed, whether a replica should exist. It knows no socket,
-//! no peer and no metadata. Every call that touches the disk blocks, so callers run on disk threads; the
-//! offsets of a log are atomics and may be read anywhere.
+//! The crate does not decide who leads, what is committed or whether a replica should exist. It has no access to the
+//! network or the metadata. Every call that touches the disk blocks, so callers run on disk threads. A log's offsets
+//! are atomics and may be read from any thread.
 //!
-//! # Pointers of a log, and their order
+//! # Log offsets
 //!
-//! | pointer | everything below it |
+//! | Offset | Everything below it |
 //! |---|---|
-//! | log start | was deleted: by retention, by DeleteRecords, by a purge |
+//! | log start | was deleted by retention, DeleteRecords or a purge |
 //! | recovery point | was in synced segments at the last flush; recovery scans from here |
-//! | durable offset | survives what `flush.messages` promises to survive; lowered by a truncation |
+//! | durable offset | meets the `flush.messages` guarantee; truncation lowers this offset |
 //! | log end | was appended and can be read |
 //!
-//! log start ≤ log end, and recovery point ≤ durable ≤ log end. The high watermark belongs to replication;
-//! it may lie above or below this replica's durable offset.
+//! log start ≤ log end, and recovery point ≤ durable ≤ log end. The high watermark belongs to replication, and may be
+//! above or below this replica's durable offset.
 //!
-//! # What is believed
+//! # Failure assumptions
 //!
-//! - *Bytes that can be read* may not be on the disk: where an fsync has failed, Linux shows them from its cache and calls
-//!   them written. After an unclean stop all above the recovery point is written again before anything is promised on it.
-//! - *Metadata that does not know a replica* may be wrong. [`LogManager::mark_stray`] only renames it, and
-//!   [`LogManager::create`] takes it back when the metadata asks for it. Until then [`LogManager::aside`] lists it, with its
-//!   size and the reason; [`LogManager::topic_deleted`] removes it with its topic, [`LogManager::remove_aside`] by its name.
-//! - *The machine's clock* may be wrong: data goes for its age by a [`DeletionClock`], and not while that says nothing.
-//! - *A log directory* may be a copy from the past: [`StartupReport::log_dir_epochs`] says under which broker epoch each was
-//!   last in use, as [`LogManager::note_broker_epoch`] has told it.
-//! - *A log that is shorter than it was* is told as damaged until [`LogManager::losses_are_known`]; one from which segments
-//!   were removed stays offline.
+//! - Readable bytes may not be on disk. After a failed fsync, Linux serves them from the page cache and marks them
+//!   clean. So after an unclean shutdown, everything above the recovery point is rewritten before it counts as durable.
+//! - Metadata that omits a replica may be wrong. [`LogManager::mark_stray`] only renames the replica, and
+//!   [`LogManager::create`] restores it if the metadata assigns it again. Until then, [`LogManager::aside`] lists it
+//!   with its size and the reason. [`LogManager::topic_deleted`] removes it with its topic, and
+//!   [`LogManager::remove_aside`] removes it by name.
+//! - The system clock may be wrong. Time-based deletion uses a [`DeletionClock`], and pauses while that clock returns
+//!   no time.
+//! - A log directory may be an old copy. [`StartupReport::log_dir_epochs`] gives the broker epoch in which each
+//!   directory was last used, as recorded by [`LogManager::note_broker_epoch`].
+//! - A log may have lost records. It is reported as damaged until [`LogManager::losses_are_known`] is called. A log
+//!   whose segments were removed externally stays offline.
 //!
-//! What could not be opened for want of space or descriptors is tried again, and
-//! [`LogManager::on_replica_recovered`] tells when it is there.
+//! A log that fails to open for lack of disk space or file descriptors is retried, and
+//! [`LogManager::on_replica_recovered`] reports when it has opened.
 //!
-//! # Where to begin
+//! # Entry points
 //!
-//! [`LogManager::open`] finds the logs of a broker; [`Log::append_as_leader`], [`Log::read`],
-//! [`Log::truncate_to`] and [`Log::flush`] are what replication and Raft stand on; [`dump::dump_segment`]
-//! prints any of the files. [`ProducerState`] is the one pure state machine here: what idempotent
-//! and transactional producers may append, and which transactions are open.
+//! [`LogManager::open`] loads a broker's logs. Replication and Raft build on [`Log::append_as_leader`], [`Log::read`],
+//! [`Log::truncate_to`] and [`Log::flush`]. [`dump::dump_segment`] prints any segment file. [`ProducerState`] is the
+//! only pure state machine here. It validates the appends of idempotent and transactional producers, and tracks open
+//! transactions.
 
 pub mod checkpoint;
 pub mod clean_shutdown;

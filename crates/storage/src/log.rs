@@ -82,15 +82,15 @@ pub struct Log {
     durable: AtomicI64,
     recovery_point: AtomicI64,
     own_checkpoint: OwnCheckpoint,
-    /// No checkpoint file will tell the recovery point.
+    /// Whether the log's recovery point is absent from all directory checkpoint files.
     is_alone: bool,
-    /// Where compaction goes on.
+    /// The offset at which compaction resumes.
     first_dirty: compact::FirstDirty,
     removals: compact::RemovalCheckpoint,
     generation: AtomicU64,
     epochs: RwLock<EpochCache>,
-    /// Changed under the writer lock, but for what time does. Held for moments, never while the disk is waited
-    /// for: whoever asks for the last stable offset does not wait for appends.
+    /// Modified under the writer lock, except for expiration. This lock is held briefly and never during disk I/O, so
+    /// reading the last stable offset does not wait for appends.
     producers: Mutex<ProducerState>,
     read_hints: Mutex<read::Hints>,
     verified: Mutex<verified::Verified>,
@@ -98,24 +98,24 @@ pub struct Log {
     /// Held for the length of one flush: one runs at a time.
     flushing: Mutex<()>,
     failure: OnceLock<String>,
-    /// Its directory says that records are gone.
+    /// Whether the log's directory has a data-loss marker.
     lost: AtomicBool,
-    /// Set under the writer lock, once and for all.
+    /// Set under the writer lock and never cleared.
     closed: AtomicBool,
-    /// Of the log directory that holds the log; one that nobody manages has none.
+    /// The health of the log directory that holds this log. Unset for a log without a manager.
     home: OnceLock<Arc<DirectoryHealth>>,
-    /// Not listed any more; their files still have their names.
+    /// Segments that were removed from the segment list but whose files have not been renamed yet.
     unlisted: Mutex<VecDeque<Arc<Segment>>>,
     deleted: Mutex<Vec<retention::Deleted>>,
     /// See [`pending`].
     pending_work: AtomicBool,
-    /// Held, before the writer lock, by what takes segments out of the list or gives others their
-    /// names. Appends do not need it, and so do not wait for the disk where it does.
+    /// Held while removing segments from the list or replacing their files, and taken before the writer lock. Appends
+    /// do not take it, so they do not wait for that disk I/O.
     structure: Mutex<()>,
     writer: Mutex<Writer>,
 }
 
-/// What only the holder of the writer lock sees.
+/// The state that the writer lock protects.
 #[derive(Debug)]
 struct Writer {
     /// Sealed since the last flush began: their batches, indexes and snapshots are to be synced.
@@ -129,19 +129,19 @@ struct Writer {
     /// The log's directory was created.
     parent_dirty: bool,
     epochs_dirty: bool,
-    /// A sync of indexes or snapshots has failed for want of space: they are to be written again before the next one.
+    /// Whether a sync of indexes or snapshots failed on a full disk. They must be rewritten before the next sync.
     syncs_lacked_space: bool,
     /// Records appended since the last flush began.
     unflushed_records: u64,
-    /// When the oldest of them was appended, as far as callers told the time.
+    /// When the oldest unflushed record was appended, by the time that callers passed in.
     unflushed_since_ms: Option<i64>,
     /// Timestamp of the active segment's first batch, where it has one.
     first_timestamp: Option<i64>,
     /// When the active segment was created, ms since 1970.
     created_ms: i64,
-    /// The latest time that a caller told, ms since 1970.
+    /// The latest time passed in by a caller, in ms since 1970.
     now_ms: i64,
-    /// Bytes of the active segment's file that have disk blocks, as far as we asked for them.
+    /// The number of bytes preallocated for the active segment's file.
     reserved: u64,
 }
 
@@ -161,8 +161,7 @@ impl Log {
         Offset(self.durable.load(Ordering::Acquire))
     }
 
-    /// Counts truncations: what was read or flushed under another generation may be gone. Not
-    /// blocking.
+    /// The truncation counter. Data read or flushed in an earlier generation may have been truncated. Not blocking.
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
@@ -173,13 +172,13 @@ impl Log {
         Offset(self.recovery_point.load(Ordering::Acquire))
     }
 
-    /// Notes that a checkpoint says `recovery_point`, which was the log's in `generation`.
+    /// Records that a directory checkpoint contains `recovery_point`, which was read in `generation`.
     pub(crate) fn note_checkpoint(&self, recovery_point: Offset, generation: u64) {
         self.own_checkpoint
             .note_checkpoint(recovery_point, || self.generation() == generation);
     }
 
-    /// Makes the log's start durable, whatever checkpoint will tell it or not.
+    /// Makes the log start offset durable without relying on a directory checkpoint.
     pub(crate) fn tell_start(&self) -> Result<(), StorageError> {
         let _structure = self.structure.lock();
         let bounds = self.bounds();
@@ -217,7 +216,7 @@ impl Log {
         self.config.load_full()
     }
 
-    /// Replaces the settings. Where the page cache becomes the measure, all of the log is durable.
+    /// Replaces the configuration. If it does not require fsync before acknowledgement, the whole log becomes durable.
     pub fn set_config(&self, config: LogConfig) {
         let _writer = self.writer.lock();
         if !config.syncs_before_ack() {
@@ -269,13 +268,13 @@ impl Log {
         self.epochs.read().end_offset(epoch, self.log_end_offset())
     }
 
-    /// A new leader notes that its epoch begins at `start`, its log end. Durable with the next flush.
+    /// Records that a new leader's epoch begins at `start`, its log end offset. The next flush makes this durable.
     pub fn assign_epoch_start(&self, epoch: LeaderEpoch, start: Offset) {
         let mut writer = self.writer.lock();
         writer.epochs_dirty |= self.epochs.write().assign(epoch, start);
     }
 
-    /// What is known of an idempotent producer.
+    /// The state of an idempotent producer.
     pub fn producer(&self, producer_id: ProducerId) -> Option<ProducerEntry> {
         self.producers.lock().get(producer_id).cloned()
     }
@@ -286,25 +285,25 @@ impl Log {
         self.producers.lock().expire(now_ms, after)
     }
 
-    /// Whether the log, or the directory that it lies in, has failed for good: it refuses everything until
-    /// a restart recovers it. Not blocking.
+    /// Whether the log or its log directory has failed. A failed log rejects all operations until a restart recovers
+    /// it. Not blocking.
     pub fn has_failed(&self) -> bool {
         self.failure.get().is_some() || self.directory_failure().is_some()
     }
 
-    /// Fails with the directory from now on, and the directory with the log's disk. Once.
+    /// Links the log to its directory's health, so that a disk failure in either fails both. Call it only once.
     pub(crate) fn live_in(&self, home: Arc<DirectoryHealth>) {
         let first = self.home.set(home).is_ok();
         debug_assert!(first, "a log stays in its directory");
     }
 
-    /// What is wrong, where the log's disk has no room for clients' records. What keeps the cluster going is taken for
-    /// longer.
+    /// Returns the details if the disk is too full for clients' records. Internal writes that keep the cluster running
+    /// are accepted for longer.
     pub fn full_disk(&self) -> Option<FullDisk> {
         self.home.get()?.full()
     }
 
-    /// Refuses to append where the disk has only room for what frees it.
+    /// Rejects an append if the remaining space is reserved for operations that free space.
     fn check_room(&self) -> Result<(), StorageError> {
         match self.home.get() {
             Some(home) if home.room() == Room::Exhausted => Err(StorageError::NoSpace {
@@ -319,7 +318,7 @@ impl Log {
         self.home.get()?.failure()
     }
 
-    /// Lets the directory know of an error that may be its disk's.
+    /// Reports an error to the log directory, because it may indicate a disk failure.
     fn note_error(&self, error: &StorageError) {
         if let Some(home) = self.home.get() {
             home.note(error);
@@ -338,12 +337,12 @@ impl Log {
             .checked_sub(1)
     }
 
-    /// Whether the log was closed: on its way out of this process, or to deletion. Not blocking.
+    /// Whether the log was closed for shutdown or deletion. Not blocking.
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// Who holds the writer lock knows that it stays so.
+    /// Checks that the log is open. The caller holds the writer lock, so the log cannot be closed concurrently.
     fn check_usable(&self, _held: &Writer) -> Result<(), StorageError> {
         self.check_open()
     }
@@ -370,7 +369,7 @@ impl Log {
         }
     }
 
-    /// Marks the log failed for good and returns the error that says so.
+    /// Marks the log as permanently failed and returns the resulting error.
     fn fail(&self, error: &StorageError) -> StorageError {
         let path = self.dir();
         let reason = self.failure.get_or_init(|| {

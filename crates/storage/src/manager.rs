@@ -1,12 +1,12 @@
-//! All logs of a broker: found at start, created, deleted, checkpointed, trimmed, compacted, closed.
+//! The log manager, which loads, creates, deletes, checkpoints, cleans and closes a broker's logs.
 //!
-//! A partition's identity is its topic id; its directory is named after the topic, which another topic
-//! may have been called before and may be called again. The manager keeps the two apart: a name is
-//! free only when its directory has been renamed and the checkpoint files no longer speak of it.
+//! A partition is identified by its topic id, but its directory is named after the topic, and topic names can be
+//! reused. A name therefore becomes free only after its directory has been renamed and its entries have left the
+//! checkpoint files.
 //!
-//! Nothing here decides that a replica should go: the reconciler does, by the metadata. What the
-//! metadata does not know lies aside until its topic is deleted ([`AsideLog`]); what is deleted is removed after a
-//! delay.
+//! The manager never decides to remove a replica; the reconciler does, based on the metadata. A replica that the
+//! metadata does not list is kept as a stray ([`AsideLog`]) until its topic is deleted. A deleted replica's files are
+//! removed after a delay.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -60,25 +60,25 @@ use claims::{Claim, offsets_of};
 use cleaner::Cleaners;
 use directory::DataDirectory;
 
-/// The clock of everything that must not follow the wall clock's jumps.
+/// The clock for timers that must not be affected by wall-clock jumps.
 type Monotonic = Instant;
 
-/// Logs of one directory that close at once: closing is mostly waiting for fsync, and file systems
-/// commit what comes together as one.
+/// The number of logs per directory that are closed concurrently. Closing mostly waits for fsync, and file systems
+/// commit concurrent syncs together.
 const CLOSING_THREADS: usize = 16;
 
-/// What the manager is told about its node.
+/// The node-level configuration of a [`LogManager`].
 #[derive(Clone, Debug)]
 pub struct ManagerConfig {
     /// `log.dirs`.
     pub log_dirs: Vec<PathBuf>,
-    /// The cluster, where it is known before the quorum was asked.
+    /// The cluster id, if it is known before the quorum is contacted.
     pub cluster_id: Option<ClusterId>,
     /// `node.id`.
     pub node_id: BrokerId,
     /// `num.recovery.threads.per.data.dir`; at least one is used.
     pub recovery_threads_per_dir: usize,
-    /// Settings of a log until its topic's are known.
+    /// The configuration that a log uses until its topic's configuration is known.
     pub default_log: LogConfig,
     /// `log.flush.offset.checkpoint.interval.ms`: how often recovery points and log starts are written.
     pub checkpoint_interval: Duration,
@@ -88,17 +88,18 @@ pub struct ManagerConfig {
     pub producer_expiration: Duration,
     /// Threads that fsync, over all directories.
     pub flush_threads: usize,
-    /// How long the files of a deleted partition stay that was offline, or was found deleted; one that was
-    /// open goes by its log's `file.delete.delay.ms`.
+    /// The delay before removing the files of a deleted partition that was offline, or that was found already deleted.
+    /// An open log uses its own `file.delete.delay.ms`.
     pub file_delete_delay: Duration,
-    /// Compaction, until [`LogManager::set_cleaner_config`] says otherwise.
+    /// The initial compaction settings. [`LogManager::set_cleaner_config`] changes them.
     pub cleaner: CleanerConfig,
-    /// The clock by which data is deleted for its age.
+    /// The clock for time-based deletion.
     pub deletion_clock: Arc<dyn DeletionClock>,
 }
 
 impl ManagerConfig {
-    /// Kafka's defaults, but for checkpoints every four seconds in place of sixty: recovery is then short.
+    /// Returns Kafka's defaults, except that checkpoints are written every 4 seconds instead of 60, to keep recovery
+    /// short.
     pub fn new(log_dirs: Vec<PathBuf>, node_id: BrokerId) -> Self {
         Self {
             log_dirs,
@@ -126,7 +127,7 @@ struct Hosted {
     directory: usize,
 }
 
-/// A replica that did not open: offline until it does, until it is rebuilt, or until the next start.
+/// A replica that failed to open. It stays offline until a retry succeeds, it is rebuilt, or the broker restarts.
 #[derive(Clone, Debug)]
 struct Offline {
     name: PartitionName,
@@ -134,7 +135,7 @@ struct Offline {
     /// Where its files are.
     dir: PathBuf,
     reason: String,
-    /// It lacked only what may come back by itself: it is tried again when it is asked for.
+    /// Whether the failure may be transient. If so, opening is retried when the replica is requested.
     may_open: bool,
 }
 
@@ -142,10 +143,9 @@ struct Offline {
 struct Replicas {
     hosted: hosted_logs::HostedLogs,
     offline: HashMap<TopicPartition, Offline>,
-    /// Replicas that lie in several directories, until it is known which of them is meant; in neither of the maps
-    /// above.
+    /// Replicas found in several log directories, until the metadata selects one copy. They are in neither map above.
     contested: HashMap<TopicPartition, Vec<Claim>>,
-    /// Logs on their way to another directory, as far as they were copied.
+    /// Future logs: the partial copies of replicas that are moving to another log directory.
     futures: HashMap<TopicPartition, Hosted>,
     closed: bool,
 }
@@ -156,9 +156,9 @@ pub struct LogManager {
     directories: Vec<DataDirectory>,
     /// Configured directories that could not be used at the start, and why.
     unusable: Vec<(PathBuf, String)>,
-    /// The kernel's run.
+    /// The kernel's boot id.
     boot_id: String,
-    /// Under which the controller has registered the broker.
+    /// The epoch of the broker's registration with the controller.
     broker_epoch: Mutex<Option<BrokerEpoch>>,
     bell: Arc<Bell>,
     replicas: RwLock<Replicas>,
@@ -200,7 +200,7 @@ impl LogManager {
         offline.map(DataDirectory::id).collect()
     }
 
-    /// How many configured directories cannot be used: at the start, or since.
+    /// The number of configured directories that were unusable at startup or have gone offline since.
     pub fn unusable_directories(&self) -> usize {
         self.unusable.len() + self.directories.iter().filter(|home| home.is_offline()).count()
     }
@@ -210,13 +210,13 @@ impl LogManager {
         self.directories.iter().all(DataDirectory::is_offline)
     }
 
-    /// Has `listener` called whenever a log directory goes offline, or its disk has room for more or for less, on the
-    /// thread that found out: it must be short and must not wait. The first listener stays.
+    /// Registers a listener that is called when a log directory goes offline or its disk space level changes. It runs
+    /// on the thread that detected the change, so it must be quick and must not block. Only the first listener is kept.
     pub fn on_directory_change(&self, listener: impl Fn() + Send + Sync + 'static) {
         self.bell.set(Box::new(listener));
     }
 
-    /// The directory of this id, where it can be used.
+    /// The index of the directory with this id, if it is online.
     fn online(&self, id: DirectoryId) -> Option<usize> {
         let usable = |home: &DataDirectory| home.id() == id && !home.is_offline();
         self.directories.iter().position(usable)
@@ -245,7 +245,7 @@ impl LogManager {
         replicas.offline.iter().map(pair).collect()
     }
 
-    /// Names of all partitions that have a directory here, open, offline or in several.
+    /// The topic names of all partitions with a directory on this broker, whether open, offline or duplicated.
     pub fn names(&self) -> Vec<(TopicPartition, TopicName)> {
         let replicas = self.replicas.read();
         let unpaired = replicas
@@ -268,8 +268,8 @@ impl LogManager {
         hosted.chain(offline).chain(contested).collect()
     }
 
-    /// The log directory that holds a partition, open or offline; `None` also where several do and it is not known
-    /// which of them is meant.
+    /// The log directory that holds a partition, open or offline. Also returns `None` if several directories hold it
+    /// and the metadata has not yet selected one.
     pub fn directory_of(&self, partition: TopicPartition) -> Option<DirectoryId> {
         let replicas = self.replicas.read();
         let hosted = replicas.hosted.get(&partition).map(|hosted| hosted.directory);
@@ -278,12 +278,12 @@ impl LogManager {
         Some(self.directories[directory].id())
     }
 
-    /// The first log directory: where a broker keeps what belongs to no partition.
+    /// The first log directory, which holds the broker's files that belong to no partition.
     pub fn first_dir(&self) -> &Path {
         self.directories[0].path()
     }
 
-    /// Writes the cluster id, now known, into the directories that lack it; refuses if one has another.
+    /// Writes the cluster id to the directories that lack one. Fails if a directory has a different id.
     pub fn set_cluster_id(&self, cluster_id: &ClusterId) -> Result<(), OpenError> {
         self.directories
             .iter()
@@ -296,8 +296,8 @@ impl LogManager {
         &self.flusher
     }
 
-    /// Writes the recovery points and log starts that have changed, of every directory. A directory
-    /// that cannot be written is logged: its logs notice by themselves when they flush.
+    /// Checkpoints the changed recovery points and log start offsets of every directory. A write failure is only
+    /// logged, because the directory's logs detect it when they flush.
     pub fn checkpoint(&self) {
         for directory in 0..self.directories.len() {
             if let Err(error) = self.checkpoint_directory(directory) {
@@ -358,7 +358,7 @@ impl LogManager {
 
     fn close_directory(&self, directory: usize, broker_epoch: Option<BrokerEpoch>) {
         if self.directories[directory].is_offline() {
-            // Whoever can read it next has to look at all of it.
+            // Without a clean-shutdown marker, the next startup recovers the whole directory.
             return;
         }
         let (named, logs, offline): (Vec<_>, Vec<_>, usize) = {
@@ -431,7 +431,7 @@ impl LogManager {
     }
 }
 
-/// One operation at a time for each partition name; operations on different names run side by side.
+/// Serializes operations on each partition name. Operations on different names run concurrently.
 #[derive(Debug, Default)]
 struct NameLocks {
     held: Mutex<HashSet<PartitionName>>,

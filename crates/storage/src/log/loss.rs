@@ -1,7 +1,7 @@
-//! A mark in the log's directory that records are gone which were on the disk.
+//! The data-loss marker: a file in the log's directory that records that durable records were lost.
 //!
-//! It is there before recovery cuts or forgets anything that shows it, so that no stop in between hides the loss, and it
-//! stays until the controller has heard of it: a replica that lost something must not count as one that did not.
+//! It is written before recovery truncates or discards any evidence, so a crash cannot hide the loss. It stays until
+//! the controller has been notified, because a replica that lost records must not be treated as complete.
 
 use std::{path::Path, sync::atomic::Ordering};
 
@@ -13,15 +13,15 @@ pub(crate) fn note(dir: &Path) -> Result<(), StorageError> {
     disk::replace_durably(&dir.join(LOSS_FILE), b"records are gone that were on the disk\n")
 }
 
-/// Whether the log in `dir` bears the mark.
+/// Whether the log in `dir` has the marker.
 pub(super) fn is_noted(dir: &Path) -> Result<bool, StorageError> {
     let path = dir.join(LOSS_FILE);
     path.try_exists().map_err(StorageError::io("look for", &path))
 }
 
 impl Log {
-    /// The loss that [`RecoveryReport::lost`](crate::RecoveryReport::lost) told is known: the next opening need not tell
-    /// it again.
+    /// Removes the marker once the loss in [`RecoveryReport::lost`](crate::RecoveryReport::lost) has been reported, so
+    /// that the next open does not report it again.
     pub fn forget_loss(&self) -> Result<(), StorageError> {
         if !self.lost.load(Ordering::Acquire) {
             return Ok(());

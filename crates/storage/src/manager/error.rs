@@ -6,7 +6,7 @@ use protocol::DirectoryId;
 
 use crate::{error::StorageError, meta_properties::MetaPropertiesError};
 
-/// Why [`LogManager::open`](super::LogManager::open) refused. Each says what to do.
+/// The error of [`LogManager::open`](super::LogManager::open).
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// No directory was given.
@@ -15,7 +15,7 @@ pub enum OpenError {
     /// The identity cannot be read, or is another node's or cluster's.
     #[error(transparent)]
     Identity(#[from] MetaPropertiesError),
-    /// There is no identity, but there is something else.
+    /// The directory has no `meta.properties` but is not empty.
     #[error(
         "log directory {} has no meta.properties but holds {found:?}: only an empty directory is formatted; \
          check log.dirs, or restore the file", dir.display()
@@ -23,7 +23,7 @@ pub enum OpenError {
     NotEmpty {
         /// The directory.
         dir: PathBuf,
-        /// One of the entries that lie in it.
+        /// One of the directory's entries.
         found: String,
     },
     /// Two directories have the same identity: one is a copy of the other.
@@ -36,7 +36,7 @@ pub enum OpenError {
         first: PathBuf,
         /// The other.
         second: PathBuf,
-        /// What both say.
+        /// The duplicated id.
         id: DirectoryId,
     },
     /// Every directory failed while its logs were being opened.
@@ -48,7 +48,7 @@ pub enum OpenError {
     /// The flush threads could not be started.
     #[error("cannot start the flush threads: {0}")]
     Threads(#[source] io::Error),
-    /// The disk refused.
+    /// A disk operation failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
