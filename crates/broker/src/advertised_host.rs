@@ -1,4 +1,4 @@
-//! Reports what listeners advertise for which the configuration names no host.
+//! Reports the host that a listener advertises when the configuration names none.
 
 use metadata::Endpoint;
 use tracing::{info, warn};

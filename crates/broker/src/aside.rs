@@ -1,5 +1,5 @@
-//! Shows replicas that lie aside in this broker's log directories, on the page of its metrics: they take room that
-//! nobody counts on, and only a person can tell whether they are wanted.
+//! Exports the stray replicas in this broker's log directories as metrics. They use disk space that is not accounted
+//! for, and only an operator can decide whether they are still needed.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use tokio_util::sync::CancellationToken;
 use crate::http::{PassingSeries, label_value};
 use crate::metric_names;
 
-/// How old what is shown may be.
+/// How often the series are refreshed.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Keeps `shown` to what lies aside until `stop`.
+/// Refreshes `shown` with the current stray replicas until `stop` is cancelled.
 pub(crate) async fn show(logs: Arc<LogManager>, shown: PassingSeries, stop: CancellationToken) {
     let mut clock = tokio::time::interval(INTERVAL);
     loop {
@@ -26,7 +26,7 @@ pub(crate) async fn show(logs: Arc<LogManager>, shown: PassingSeries, stop: Canc
     }
 }
 
-/// One series for each directory in Prometheus' text format; nothing where there is none.
+/// Renders one series per stray directory in Prometheus' text format, or an empty string if there are none.
 fn render(aside: &[AsideLog]) -> String {
     if aside.is_empty() {
         return String::new();

@@ -1,4 +1,4 @@
-//! Topics that come to be because a client asks for them (`auto.create.topics.enable`).
+//! Automatic creation of topics that clients request (`auto.create.topics.enable`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

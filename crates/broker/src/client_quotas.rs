@@ -1,4 +1,5 @@
-//! What clients may use of this broker, and how long those wait that used more. The arithmetic is `security::quota`'s.
+//! Client quotas on this broker, and the throttle time of clients that exceed them. `security::quota` does the
+//! arithmetic.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,7 @@ use security::quota::{self, Given, Limit, QuotaKey, Usage};
 use crate::service::{Caller, Hasty, Identity};
 use crate::session::ImageStore;
 
-/// The quotas of the cluster, and what was used here.
+/// The cluster's quotas, and their usage on this broker.
 #[derive(Debug)]
 pub struct ClientQuotas {
     images: ImageStore,

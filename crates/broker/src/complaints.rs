@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::time::Instant;
 
-/// At most one line in so many milliseconds.
+/// The minimum interval between log lines, in milliseconds.
 const COMPLAIN_EVERY_MS: u64 = 10_000;
 
-/// Lets one log line pass in a while and counts the others. A clone shares the count.
+/// Allows one log line per interval and counts the suppressed ones. Clones share the count.
 #[derive(Clone, Debug)]
 pub(crate) struct Complaints(Arc<Ledger>);
 
@@ -20,7 +20,7 @@ struct Ledger {
     swallowed: AtomicU64,
 }
 
-/// What a line that may be written adds about those that were not.
+/// Permission to log one line. It displays as a suffix with the number of suppressed lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Turn {
     /// Lines that were not written since the last one that was.
@@ -37,7 +37,7 @@ impl fmt::Display for Turn {
 }
 
 impl Complaints {
-    /// Nothing was written yet: the first line passes.
+    /// Creates a limiter that allows the first line immediately.
     pub(crate) fn new() -> Self {
         Self(Arc::new(Ledger {
             began: Instant::now(),
@@ -46,7 +46,7 @@ impl Complaints {
         }))
     }
 
-    /// Whether a line may be written now. `None` counts as one that was not.
+    /// Returns a permit if a line may be logged now. Otherwise counts the line as suppressed.
     pub(crate) fn may_log(&self) -> Option<Turn> {
         let ledger = &self.0;
         let now = ledger.began.elapsed().as_millis() as u64;

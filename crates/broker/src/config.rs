@@ -165,7 +165,7 @@ impl Default for ConnectionLimits {
     }
 }
 
-/// What the group coordinator is told; everything is Kafka's.
+/// The group coordinator's settings. All of them are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSettings {
     /// `offsets.topic.num.partitions`.
@@ -194,8 +194,8 @@ pub struct GroupSettings {
     pub consumer: ConsumerGroupSettings,
 }
 
-/// What the coordinator is told of groups of the KIP-848 protocol; everything is Kafka's. Their session
-/// timeout and heartbeat interval can be set for one group too: [`metadata::configs::GroupTimes`].
+/// The settings for KIP-848 consumer groups. All of them are Kafka's. The session timeout and heartbeat interval can
+/// also be set per group: see [`metadata::configs::GroupTimes`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupSettings {
     /// `group.consumer.assignors`: which ones may be asked for; the first is for who asks for none.
@@ -243,7 +243,7 @@ impl Default for GroupSettings {
     }
 }
 
-/// What the transaction coordinator is told, and who asks it; everything is Kafka's.
+/// The settings of the transaction coordinator and its callers. All of them are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionSettings {
     /// `transaction.state.log.num.partitions`.
@@ -266,7 +266,7 @@ pub struct TransactionSettings {
     pub join_backoff: JoinBackoff,
 }
 
-/// How a partition's leader asks a transaction's coordinator again that cannot answer at the moment.
+/// The backoff with which a partition leader retries a temporarily unavailable transaction coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinBackoff {
     /// `add.partitions.to.txn.retry.backoff.ms`: between two questions.
@@ -295,7 +295,7 @@ impl Default for TransactionSettings {
     }
 }
 
-/// Everything a broker must be told.
+/// The complete configuration of a broker.
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
     /// `node.id`.

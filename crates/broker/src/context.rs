@@ -24,7 +24,7 @@ use crate::records::Validator;
 use crate::session::ImageStore;
 use crate::shutdown::NodeShutdown;
 
-/// The parts of a broker that requests are answered with.
+/// The broker components that request handlers use.
 #[derive(Debug)]
 pub struct BrokerContext {
     /// The static configuration.
@@ -37,35 +37,35 @@ pub struct BrokerContext {
     pub replicas: Arc<ReplicaManager>,
     /// Leaders that this broker follows, or followed, and whose streams broke a moment ago.
     pub lost_leaders: LostLeaders,
-    /// Judges the records that clients produce.
+    /// Validates produced records.
     pub validator: Validator,
-    /// By what they are judged.
+    /// The topic settings that validation uses.
     pub(crate) topic_settings: SettingsCache,
-    /// The active controller, wherever it is.
+    /// The client for the active controller.
     pub controller: ControllerClient,
     /// Ids for idempotent producers.
     pub producer_ids: ProducerIds,
-    /// Consumer groups: those of this broker, and the way to the others.
+    /// The group coordinator, which also locates groups on other brokers.
     pub groups: GroupCoordinator,
-    /// Transactions: those that this broker coordinates, and the way to the others.
+    /// The transaction coordinator, which also locates transactional ids on other brokers.
     pub transactions: TransactionCoordinator,
-    /// The way to the internal ports of other brokers.
+    /// Connections to the internal ports of other brokers.
     pub(crate) peers: Peers,
-    /// Ends brokers, this one and others.
+    /// Shuts down this broker or another one on request.
     pub(crate) shutdown: NodeShutdown,
     /// The epoch of the current registration; `None` before the first.
     pub broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
-    /// How much clients may use of this broker.
+    /// Client quotas.
     pub quotas: ClientQuotas,
-    /// What the broker holds for clients.
+    /// The memory budget for client requests and responses.
     pub(crate) memory: ClientMemory,
-    /// What those who look at the cluster are shown.
+    /// Cached topic statistics and cluster health.
     pub(crate) figures: Figures,
-    /// What `ottla doctor` is told.
+    /// The state behind `ottla doctor`'s diagnosis.
     pub(crate) diagnostics: Diagnostics,
-    /// How the groups of this broker have lagged.
+    /// The lag history of the groups that this broker coordinates.
     pub(crate) lag_history: LagHistory,
-    /// This machine's clock beside the cluster's.
+    /// The local clock together with the cluster time.
     pub clock: ClusterClock,
     /// When the broker started.
     pub started: Instant,

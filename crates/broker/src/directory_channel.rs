@@ -1,4 +1,4 @@
-//! The replicas' way to the controller for the log directories that they lie in (KIP-858).
+//! Reports the log directory of each replica to the controller (KIP-858).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Watches over the transactions that are open in partitions which this broker leads, for `/metrics` and the log: one
-//! that nobody will end keeps readers of committed records from everything behind it.
+//! Monitors open transactions in the partitions that this broker leads, for `/metrics` and the log. A hanging
+//! transaction blocks `read_committed` consumers from all later records.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Who this process is, as every internal conversation begins; and whether a peer's greeting fits.
+//! This process's identity in the internal handshake, and the validation of a peer's handshake.
 
 use std::sync::OnceLock;
 
@@ -18,7 +18,7 @@ pub struct NodeIdentity {
     dialer: Dialer,
 }
 
-/// A peer that this node must not talk to, and why.
+/// Why a peer's handshake was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotWelcome {
     /// The greeting does not fit.

@@ -1,5 +1,4 @@
-//! What a broker answers to other nodes beside replication: who it is, and whom it believes to be the
-//! active controller.
+//! The broker's Node service, which reports its identity and the active controller that it knows to other nodes.
 
 use std::sync::Arc;
 

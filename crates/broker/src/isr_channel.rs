@@ -1,9 +1,7 @@
-//! The leaders' way to the controller: proposals for in-sync sets, gathered into as few requests as
-//! there are round trips.
+//! Sends partition leaders' ISR change proposals to the controller in batches.
 //!
-//! One request is under way at a time; what is proposed meanwhile travels in the next. A single change
-//! therefore waits for nobody, and a broker that lost a follower of a thousand partitions sends one
-//! request, not a thousand.
+//! One request is in flight at a time, and proposals made meanwhile go into the next one. A single change is therefore
+//! sent immediately, and losing a follower of a thousand partitions causes one request instead of a thousand.
 
 use std::collections::HashMap;
 use std::time::Duration;

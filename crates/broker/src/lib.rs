@@ -1,10 +1,10 @@
-//! Ottla: a broker, with one service for everything that clients ask, over Kafka, gRPC or HTTP.
+//! The Ottla broker. One service layer handles all client requests, over Kafka, gRPC or HTTP.
 //!
-//! **Owns** the client port (Kafka, gRPC and HTTP on one address), the internal port of a broker, its
-//! session with the active controller, and the order in which a broker comes to life and leaves.
+//! **Owns** the client port (Kafka, gRPC and HTTP on one address), the broker's internal port, its session with the
+//! active controller, and the order of startup and shutdown.
 //!
-//! **Never** decides anything about the cluster: it asks the active controller ([`controller_client`])
-//! and acts on the image that the controller's session streams to it ([`session`]).
+//! **Never** makes cluster-wide decisions. It sends requests to the active controller ([`controller_client`]) and acts
+//! on the metadata image that it receives over its session ([`session`]).
 
 mod advertised_host;
 mod applied_metadata;

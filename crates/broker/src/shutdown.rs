@@ -1,4 +1,4 @@
-//! Ending a broker on request: this one, or another, which is asked to.
+//! Shuts down this broker on request, or forwards the request to another broker.
 
 use std::time::Duration;
 

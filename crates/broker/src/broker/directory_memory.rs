@@ -1,5 +1,5 @@
-//! What each log directory remembers of the broker's dealings with the controllers: the epoch under which it was
-//! last in use, and the applied metadata. It is stored, durably, before replicas act on it.
+//! The controller-related state that each log directory stores: the broker epoch under which it was last used, and the
+//! applied metadata. Both are durable before replicas act on them.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::session::MetadataStore;
 /// The interval of [`MetadataStore::checkpoint`].
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 
-/// The memory of all log directories that can be used.
+/// The stored state of all usable log directories.
 #[derive(Debug)]
 pub(super) struct DirectoryMemory {
     logs: Arc<LogManager>,

@@ -1,9 +1,9 @@
-//! Which processes may have registered the broker without coming to note the epoch that they were given.
+//! Tracks the processes that may have registered the broker but died before storing their broker epoch.
 //!
-//! A log directory knows the broker epoch under which it was last in use, and the controller takes one that knows an
-//! older epoch than the registration for a copy from the past. A process that dies between the two leaves just that.
-//! So it leaves its incarnation's id first, in the file `registering` of each directory, one a line; the ids go once
-//! the epoch is noted.
+//! A log directory stores the broker epoch under which it was last used. If that is older than the registration's
+//! epoch, the controller treats the directory as a stale copy. A process that dies between registering and storing its
+//! epoch would look the same. Each process therefore first adds its incarnation id to the file `registering` in every
+//! directory, one id per line. The ids are removed once the epoch is stored.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};

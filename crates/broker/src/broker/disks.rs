@@ -1,4 +1,4 @@
-//! The log directories, from whose they are to what they remember.
+//! Opens the log directories: checks their identity and loads their stored state.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
-//! What a broker answers while its logs are still being opened, which may take minutes after a crash:
-//! that it lives, that it is not ready, and which run of it this is. The controller's crash probe thus
-//! learns at once that the last run is dead.
+//! Serves the ports while the logs are still being opened, which can take minutes after a crash. The broker reports
+//! that it is alive, that it is not ready, and its incarnation. The controller's crash probe therefore learns
+//! immediately that the previous process is dead.
 
 use std::sync::Arc;
 

@@ -1,10 +1,15 @@
-//! A broker's life: how its parts come up, in which order, and how it leaves.
+//! The broker's lifecycle: the order of startup and shutdown.
 //!
-//! Up: ports are bound (one in use is reported before anything else happens) and answer that the broker
-//! lives and is not ready; logs are opened; the internal port serves; the session registers and catches
-//! up; only then does the client port take Kafka connections; the broker is ready when its replicas are in
-//! sync. Down: it may wait for other brokers' replicas, then leaderships move away, clients are let go,
-//! replicas stop, logs are closed clean, and the session ends last.
+//! Startup:
+//!
+//! 1. The ports are bound, so a port in use is reported first. They report that the broker is alive but not ready.
+//! 2. The logs are opened, and the internal port starts serving.
+//! 3. The session registers the broker and catches up with the metadata.
+//! 4. The client port starts accepting Kafka connections.
+//! 5. The broker is ready once its replicas are in sync.
+//!
+//! On shutdown the broker may first wait for other brokers' replicas. It then hands off its leaderships, disconnects
+//! clients, stops the replicas, closes the logs cleanly and finally ends the session.
 
 mod client_port;
 mod consoles;
@@ -41,7 +46,7 @@ use crate::session::{SessionHandle, SessionRefused, SessionStatus};
 
 pub use start::StartError;
 
-/// Why a broker ended by itself.
+/// Why a broker stopped on its own.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Ended {
     /// It cannot be part of the cluster.

@@ -1,4 +1,4 @@
-//! The ports that a broker binds before it does anything else, and how it tells others of them.
+//! The ports that a broker binds first at startup, and the addresses that it advertises for them.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

@@ -1,8 +1,8 @@
-//! What `/readyz` answers: the broker serves clients, and its replicas have been in sync since it started.
+//! The `/readyz` check: the broker serves clients, and its replicas have been in sync since it started.
 //!
-//! A rolling restart stops the next broker when this one is ready, so readiness waits for every replica that can catch
-//! up, and for no other: else one failed disk, or a cluster that starts broker by broker, would hold it up for ever.
-//! A replica that falls behind later changes nothing, since the broker still serves its clients.
+//! A rolling restart stops the next broker when this one is ready, so readiness waits for exactly those replicas that
+//! can catch up. Otherwise one failed disk, or a cluster that starts one broker at a time, would block it forever. A
+//! replica that lags later does not affect readiness, because the broker still serves its clients.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::context::BrokerContext;
 use crate::http::Readiness;
 use crate::session::SessionStatus;
 
-/// How far the broker's replicas have come since its start.
+/// Tracks whether the broker's replicas have caught up since startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum InitialSync {
     /// The client ports do not serve yet.

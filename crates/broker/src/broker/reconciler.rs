@@ -1,5 +1,5 @@
-//! What ties the replicas to the rest of the broker: images from the session, and this node's identity
-//! for the replication streams.
+//! Connects the replicas to the rest of the broker: it supplies metadata images from the session, and this node's
+//! identity for the replication streams.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -145,7 +145,7 @@ impl ImageConsumer for Reconciler {
     }
 }
 
-/// This node, as it greets leaders and is greeted by followers.
+/// This node's side of the handshake with leaders and followers.
 pub(super) struct Local {
     pub(super) identity: Arc<NodeIdentity>,
     pub(super) broker_epoch: watch::Receiver<Option<BrokerEpoch>>,

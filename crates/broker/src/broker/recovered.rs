@@ -1,4 +1,4 @@
-//! Replicas that were offline and are back: from storage to replication, and on to the controller.
+//! Reports offline replicas that have recovered, from storage to replication and then to the controller.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -30,8 +30,9 @@ pub(super) fn bring_back(logs: &LogManager, replicas: &Arc<ReplicaManager>) {
     });
 }
 
-/// Which replicas have failed since the start, so that the controller can be told which of them are back. It has
-/// taken them out of leadership, and where nobody else could lead, nobody does until then.
+/// The replicas that have failed since startup, kept so that their recovery can be reported to the controller. The
+/// controller has removed them from leadership, and a partition with no other eligible replica stays leaderless until
+/// that report.
 #[derive(Debug, Default)]
 pub(super) struct FailedOnce(Mutex<BTreeSet<TopicPartition>>);
 

@@ -1,4 +1,4 @@
-//! What the ports of a broker serve once its parts are there.
+//! Builds the services of a broker's ports once its components have started.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ use crate::peers::{self, RelayService};
 use crate::service::{Caller, INTERNAL_PORT, Service};
 use crate::session::SessionStatus;
 
-/// What is the same at every port.
+/// The state that all ports share.
 pub(super) struct Serving {
     pub(super) context: Arc<BrokerContext>,
     pub(super) metrics: MetricsPage,

@@ -1,4 +1,4 @@
-//! Bringing a broker up: its parts, in their order.
+//! Broker startup: creates the components in dependency order.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -91,7 +91,7 @@ pub enum StartError {
     Panicked(#[from] tokio::task::JoinError),
 }
 
-/// What the other parts of a broker stand on.
+/// The components that the rest of the broker depends on.
 pub(super) struct Base {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) identity: Arc<NodeIdentity>,

@@ -1,7 +1,7 @@
-//! Memory that the broker holds for clients: large requests on their way in, large answers on their way out, and how
-//! long each may lie there.
+//! Accounts for the memory that large client requests and responses occupy, and limits how long each may hold it.
 //!
-//! What is smaller than a [`PAGE`] is not counted: healthy clients with small records never wait for those that hold much.
+//! Anything smaller than a [`PAGE`] is not counted, so healthy clients with small records never wait for clients that
+//! hold a lot of memory.
 
 mod available;
 
@@ -36,14 +36,14 @@ const PATIENCE: [(usize, Duration); 3] = [
 
 const MEASURED_EVERY: Duration = Duration::from_secs(5);
 
-/// The memory of a broker that its clients share. A clone is the same memory.
+/// The memory budget that a broker's clients share. Clones share the budget.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientMemory {
     free: Arc<Semaphore>,
     pages: usize,
 }
 
-/// Memory that counts as held until this is dropped.
+/// A memory reservation, released on drop.
 #[derive(Debug, Default)]
 pub(crate) struct Held(Option<OwnedSemaphorePermit>);
 

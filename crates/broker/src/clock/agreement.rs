@@ -1,4 +1,4 @@
-//! How far this broker may trust the time when it deletes: a state machine without a clock.
+//! Decides which time is safe to use for deletion. This is a pure state machine that reads no clock.
 
 /// No clock that works says less: this software is younger. A machine whose clock was reset shows 1970, or the
 /// day its firmware was made.
@@ -8,19 +8,19 @@ pub(crate) const EARLIEST_MS: i64 = 1_735_689_600_000;
 /// a leap.
 const LEAP_MS: i64 = 60_000;
 
-/// What the controller said last of the cluster's clocks, and what this machine's own clock said at the start.
+/// The cluster time that the controller last reported, and this machine's wall clock at startup.
 ///
-/// Data is deleted by the earlier of two times: that of this machine's clock, and what most of the cluster's
-/// clocks say, carried on evenly. Both have to be wrong before anything goes too early. Neither is enough alone: one
-/// machine may boot a month ahead, and where most machines are ahead, the last that is right still has everything.
+/// Deletion uses the earlier of two times: this machine's clock, and the majority's time advanced by the elapsed time.
+/// Both must be wrong before data is deleted too early. Neither is enough alone: one machine may boot a month ahead,
+/// and if most machines are ahead, the last correct one still keeps all data.
 ///
-/// That all clocks leap at once is believed only where this machine's clock was there before: set wrong from the
-/// start, all data would be old at once, however many agree.
+/// A simultaneous jump of all clocks is accepted only if this machine's clock had already reached that time. Otherwise
+/// wrongly set clocks would expire all data at once, however many of them agree.
 ///
-/// Replicas take over the start of their leader's log without asking this clock. A leader's log begins later for
-/// three reasons: age, size and `DeleteRecords`, and nothing tells them apart, so that a follower that keeps what it
-/// finds too young would also keep what somebody wanted gone. Nor would it help the consumers: the leader has lost
-/// the records already. Hence no leader may delete too early, and this is what sees to it.
+/// Followers adopt their leader's log start offset without consulting this clock. That offset advances for three
+/// reasons (age, size and `DeleteRecords`), which a follower cannot distinguish. A follower that kept records it
+/// considers too young would also keep explicitly deleted ones. Consumers would not benefit either, because the leader
+/// has already lost the records. So no leader may delete too early, and this type ensures that.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Agreement {
     /// This machine's clock when the broker started, at the moment 0.
@@ -28,7 +28,7 @@ pub(super) struct Agreement {
     heard: Option<Heard>,
 }
 
-/// An answer of the controller.
+/// A cluster time reported by the controller.
 #[derive(Clone, Copy, Debug)]
 struct Heard {
     /// What it said.

@@ -1,8 +1,7 @@
-//! The broker's clock: what this machine says, and what the rest of the cluster makes of it.
+//! The broker's clock: the local wall clock, checked against the rest of the cluster.
 //!
-//! Brokers tell the active controller their clocks with each heartbeat; it answers with what most of them say. What
-//! is deleted for its age (retention, compaction, offsets of groups) goes by [`ClusterClock::now_ms`], which no
-//! single machine can put forward.
+//! Each heartbeat carries the broker's time, and the active controller responds with the majority's time. Deletion by
+//! age (retention, compaction, group offsets) uses [`ClusterClock::now_ms`], which no single machine can advance.
 
 mod agreement;
 
@@ -20,12 +19,12 @@ use agreement::Agreement;
 
 /// Clocks that are set by NTP differ by far less.
 const NOTABLE_MS: i64 = 5_000;
-/// How long a controller may take to know the cluster's time before a person is told.
+/// How long the cluster time may stay unknown before a warning is logged.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How often a person is told.
+/// The minimum interval between warnings.
 const SAY_EVERY: Duration = Duration::from_secs(600);
 
-/// This machine's clock beside the cluster's. A clone is a handle to the same.
+/// The local clock together with the cluster time. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct ClusterClock(Arc<Shared>);
 

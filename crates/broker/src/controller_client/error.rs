@@ -1,4 +1,4 @@
-//! Why a controller's answer did not come, and what a Kafka client is told.
+//! Errors of controller requests, and their mapping to Kafka errors.
 
 use protocol::ErrorCode;
 

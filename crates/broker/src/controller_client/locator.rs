@@ -1,9 +1,9 @@
-//! Finding the active controller: what a session or an answer taught, else a probe of every voter. Those are who the
-//! quorum said last, and who this node's configuration names.
+//! Locates the active controller, using hints from sessions and responses, or else by probing every voter. The voters
+//! are those that the quorum last reported plus those in this node's configuration.
 //!
-//! Where a controller is, its own answer proves: an address at which the voter itself was reached comes before any
-//! that others tell. And only a majority can refuse this node for good: a single one may be a stranger that got a
-//! voter's address.
+//! An address at which a voter was reached directly takes precedence over addresses that other nodes report. Only a
+//! majority can reject this node permanently, because a single rejection may come from an unrelated node that took over
+//! a voter's address.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a person is told that a controller refuses this node.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(10);
 
-/// A controller that was active in `epoch`, as far as somebody knew.
+/// A controller that was reported to be active in `epoch`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActiveController {
     /// Its `node.id`.
@@ -82,7 +82,7 @@ pub enum LocateError {
     },
 }
 
-/// One voter's refusal.
+/// A rejection by one voter.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("controller {voter} refuses this node: {reason}")]
 pub struct Refusal {
@@ -92,7 +92,7 @@ pub struct Refusal {
     pub reason: String,
 }
 
-/// Knows the voters, the connections to them and who of them was last seen active. A clone is a handle.
+/// Tracks the voters, the connections to them and the last known active controller. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct ControllerLocator {
     inner: Arc<Inner>,

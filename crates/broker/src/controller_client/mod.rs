@@ -1,9 +1,8 @@
-//! Asking the active controller, from any broker: finds it, follows it when it moves, and answers only
-//! once this broker itself shows the result.
+//! The broker's client for the active controller. It locates the controller, follows failovers, and returns only once
+//! the result is visible in this broker's metadata.
 //!
-//! A request is sent again only where that is harmless: nothing of it left this process, the controller
-//! answered that it is not the active one, or repeating it changes nothing. Otherwise an answer that did
-//! not come is an outcome that nobody knows, and the caller is told so.
+//! A request is retried only if that is safe: it never left this process, the controller responded that it is not
+//! active, or the request is idempotent. Otherwise a missing response is reported to the caller as an unknown outcome.
 
 mod barrier;
 mod error;
@@ -46,7 +45,7 @@ const MAX_MESSAGE_BYTES: usize = 16 << 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// Whether a request may be sent again although the first may have been carried out.
+/// Whether a request may be retried even though the first attempt may have been applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Repeat {
     /// Twice is as good as once.
@@ -55,7 +54,7 @@ enum Repeat {
     Never,
 }
 
-/// Whether the caller waits until this broker shows the result.
+/// Whether the caller waits until the result is visible in this broker's metadata.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Visibility {
     /// The answer is enough.

@@ -1,12 +1,12 @@
-//! Who votes on the metadata, as the quorum told last, in a file of each log directory: a broker whose configuration names
-//! controllers that were replaced finds the others after a restart, too.
+//! Caches the last reported voter set in each log directory, so that a restarted broker finds the quorum even if the
+//! controllers in its configuration were replaced.
 //!
 //! ```text
 //! quorum-voters   version=1
 //!                 101@host:port         one line for each
 //! ```
 //!
-//! It only says whom to ask. What is lost or damaged of it is told again.
+//! The file is only a hint about which nodes to contact. If it is lost or damaged, the quorum reports the voters again.
 
 use std::path::PathBuf;
 
@@ -18,7 +18,7 @@ use tracing::warn;
 const FILE: &str = "quorum-voters";
 const VERSION: &str = "version=1";
 
-/// A controller that votes, and where it answers.
+/// A voter and its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterAddress {
     /// Its `node.id`.
@@ -39,7 +39,7 @@ impl VoterAddress {
     }
 }
 
-/// The files of all log directories.
+/// The `quorum-voters` files of all log directories.
 #[derive(Debug, Default)]
 pub struct VoterNotes {
     files: Vec<PathBuf>,

@@ -1,4 +1,5 @@
-//! What handlers call: finds the shard of a group and waits for its answer.
+//! The group coordinator's interface for request handlers: routes a request to the group's shard and awaits the
+//! response.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::config::GroupSettings;
 use crate::controller_client::ControllerClient;
 use crate::session::ImageStore;
 
-/// What the group coordinator stands on.
+/// The dependencies of the group coordinator.
 #[derive(Debug)]
 pub struct GroupCoordinatorParts {
     /// The broker's images.
@@ -36,7 +37,7 @@ pub struct GroupCoordinatorParts {
     pub started: Instant,
 }
 
-/// The groups that this broker coordinates, and where the others are. A clone is a handle to the same.
+/// Serves the groups that this broker coordinates and locates the others. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct GroupCoordinator {
     images: ImageStore,

@@ -1,5 +1,5 @@
-//! What a partition's leader, or a group's coordinator, asks before it takes the first batch of a transaction: whether
-//! the partition belongs to it.
+//! Checks that a partition belongs to a transaction before its leader, or a group coordinator, accepts the
+//! transaction's first batch.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The coordinators of this broker, and the way to those of others: where a group is coordinated, and the internal
-//! topics that keep what coordinators know. The work is done in crate [`coordinator`].
+//! This broker's coordinators, coordinator lookup, and the internal topics that store coordinator state. The logic is
+//! in the [`coordinator`] crate.
 
 mod groups;
 mod internal_topic;

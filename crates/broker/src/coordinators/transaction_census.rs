@@ -1,4 +1,4 @@
-//! Shows how many transactional ids this broker coordinates, and how old their transactions are, among its metrics.
+//! Exports metrics on the number of transactional ids that this broker coordinates and the age of their transactions.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What operators are told of the transactions that this broker coordinates.
+//! Lists and describes the transactions that this broker coordinates, for operators.
 
 use coordinator::transaction::{
     ListFilter, ListedTransaction, TransactionReply, TransactionRequest, TransactionView, TransactionalId,

@@ -1,4 +1,5 @@
-//! What handlers and leaders call: finds the shard of a transactional id and waits for its answer.
+//! The transaction coordinator's interface for request handlers and partition leaders: routes a request to the
+//! transactional id's shard and awaits the response.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +27,7 @@ use crate::session::ImageStore;
 /// How long a change of a transaction may take to be committed; its client is then told to ask again.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the transaction coordinator stands on.
+/// The dependencies of the transaction coordinator.
 #[derive(Debug)]
 pub struct TransactionCoordinatorParts {
     /// The broker's images.
@@ -46,7 +47,7 @@ pub struct TransactionCoordinatorParts {
 /// Markers that this broker's shards want written, in the order in which they were decided.
 pub(crate) type MarkerOrders = mpsc::UnboundedReceiver<MarkerCommand>;
 
-/// The transactional ids that this broker coordinates, and where the others are. A clone is a handle to the same.
+/// Serves the transactional ids that this broker coordinates and locates the others. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct TransactionCoordinator {
     images: ImageStore,

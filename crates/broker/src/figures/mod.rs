@@ -1,6 +1,6 @@
-//! Figures that are made when somebody looks, and shared by all who look within a second.
+//! Statistics that are computed on demand and cached for one second.
 //!
-//! Nothing here runs by itself: a broker at which nobody looks pays for three additions a batch.
+//! There is no background task. Unless statistics are requested, the only cost is three additions per batch.
 
 mod rates;
 mod shared;
@@ -17,27 +17,27 @@ use tokio::time::Instant;
 use rates::Rates;
 pub(crate) use shared::Shared;
 
-/// What was measured last.
+/// The most recently computed statistics.
 #[derive(Debug, Default)]
 pub(crate) struct Figures {
     rates: Mutex<Rates<TopicName>>,
-    /// Of the partitions that this broker leads.
+    /// Statistics of the partitions that this broker leads.
     pub(crate) here: Shared<KnownFigures>,
-    /// Of the whole cluster.
+    /// Statistics of the whole cluster.
     pub(crate) everywhere: Shared<KnownFigures>,
     pub(crate) health: Shared<Result<DescribeHealthResponse, tonic::Status>>,
 }
 
-/// Figures of topics, by their names.
+/// Topic statistics by topic name.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KnownFigures {
     pub(crate) topics: HashMap<String, TopicFigures>,
-    /// Brokers that did not tell theirs, with the reason.
+    /// Brokers that did not report their statistics, with the reason.
     pub(crate) unavailable: Vec<String>,
 }
 
 impl Figures {
-    /// Looks at replicas that this broker leads.
+    /// Computes the statistics of the partitions that this broker leads.
     pub(crate) fn measure(&self, led: &[Arc<Partition>]) -> KnownFigures {
         let mut sums: HashMap<TopicName, (u64, TrafficCounts)> = HashMap::new();
         for partition in led {
@@ -66,7 +66,7 @@ impl Figures {
 }
 
 impl KnownFigures {
-    /// Adds what another broker leads.
+    /// Adds another broker's statistics for `topic`.
     pub(crate) fn add(&mut self, topic: String, more: &TopicFigures) {
         let sum = |one: Option<f64>, other: Option<f64>| match (one, other) {
             (Some(one), Some(other)) => Some(one + other),

@@ -1,4 +1,4 @@
-//! How much comes and goes in a second, by what was counted between two looks.
+//! Per-second traffic rates, computed from the difference between two samples.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -12,14 +12,14 @@ const LEAST: Duration = Duration::from_millis(900);
 /// Beyond, the first look says nothing of now.
 const MOST: Duration = Duration::from_secs(60);
 
-/// What was counted at the last look, and the rates since the one before.
+/// The counters at the last sample, and the rates since the previous one.
 #[derive(Debug)]
 pub(super) struct Rates<K> {
     last: Option<(Instant, HashMap<K, TrafficCounts>)>,
     known: HashMap<K, Rate>,
 }
 
-/// In a second.
+/// Traffic per second.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Rate {
     pub(super) records_in: f64,

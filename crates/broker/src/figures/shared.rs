@@ -1,4 +1,4 @@
-//! An answer for everybody who asks within a second.
+//! A result cache that all callers share for one second.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// For how long an answer is good enough.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// The last answer. One question is worked on at a time, whoever asks it.
+/// The cached result. Only one computation runs at a time.
 #[derive(Debug)]
 pub(crate) struct Shared<T>(Mutex<Option<(Instant, Arc<T>)>>);
 

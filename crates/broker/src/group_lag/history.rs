@@ -1,7 +1,7 @@
-//! How the groups of this broker have lagged over the last hour, and in which direction that goes.
+//! The lag of this broker's groups over the last hour, and its trend.
 //!
-//! The direction is told from the course of things alone, as Burrow does it: how large a lag is bad, only the group's owner
-//! knows.
+//! As in Burrow, the trend depends only on how the lag changes, because only a group's owner knows how much lag is
+//! acceptable.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -36,11 +36,11 @@ pub(super) struct Measured {
     pub(super) places: Vec<(Place, Option<i64>, Lag)>,
 }
 
-/// The last hour. A clone is a handle to the same.
+/// The lag samples of the last hour. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LagHistory(Arc<Mutex<BTreeMap<String, Course>>>);
 
-/// Of one group.
+/// The lag history of one group.
 #[derive(Debug, Default)]
 struct Course {
     /// The last one is the newest, and replaced until it is [`APART`] from the one before.
@@ -59,7 +59,7 @@ struct Sample {
     behind: Duration,
 }
 
-/// Of one partition that a group reads.
+/// A group's progress on one partition.
 #[derive(Clone, Copy, Debug)]
 struct Standing {
     committed: Option<i64>,

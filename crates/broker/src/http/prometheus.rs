@@ -1,4 +1,4 @@
-//! What `/metrics` shows: the recorder's metrics, and series that come and go.
+//! The content of `/metrics`: the recorder's metrics and transient series.
 
 use std::{borrow::Cow, fmt::Write, sync::Arc, time::Duration};
 
@@ -39,8 +39,8 @@ pub trait Collector: std::fmt::Debug + Send + Sync + 'static {
     fn collect(&self) -> String;
 }
 
-/// Series that come and go, in Prometheus' text format: a recorder keeps for ever what it was told once. A
-/// clone is a handle to the same.
+/// Transient series in Prometheus' text format. They bypass the recorder, which never forgets a series. Clones share
+/// the state.
 #[derive(Clone, Debug, Default)]
 pub struct PassingSeries(Arc<RwLock<Arc<str>>>);
 

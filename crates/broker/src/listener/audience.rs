@@ -1,4 +1,4 @@
-//! Whom a port serves.
+//! Restricts which peers a port serves.
 
 use std::sync::OnceLock;
 
@@ -10,19 +10,19 @@ use transport::{Membership, NodeTls};
 
 use crate::metric_names;
 
-/// Who is served at a port.
+/// The peers that a port serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience {
-    /// Clients. What each may do is judged request by request.
+    /// Clients. Each request is authorized separately.
     Clients,
-    /// Nodes of the cluster, and whoever else reaches the port.
+    /// Cluster nodes, and anyone else who can reach the port.
     Nodes,
-    /// Nodes of the cluster that have shown a certificate of its CA.
+    /// Cluster nodes that present a certificate signed by the cluster's CA.
     Members,
 }
 
 impl Audience {
-    /// Whom a node's internal port serves.
+    /// Returns the policy for a node's internal port.
     pub fn of_nodes(tls: &NodeTls) -> Self {
         if tls.is_required() {
             Self::Members
@@ -32,12 +32,12 @@ impl Audience {
     }
 }
 
-/// Judges the requests of one connection.
+/// Applies a port's peer policy to the requests of one connection.
 #[derive(Debug)]
 pub(super) struct Doorkeeper {
     audience: Audience,
     peer: Membership,
-    /// Counts a connection by which a node calls without TLS.
+    /// Counts the connection in a metric if a node uses it without TLS.
     plain: OnceLock<PlainConnection>,
 }
 
@@ -50,9 +50,9 @@ impl Doorkeeper {
         }
     }
 
-    /// The answer to a request for `path` that the peer may not make.
+    /// Returns the rejection to send if the peer may not request `path`.
     pub(super) fn refuse(&self, path: &str) -> Option<Response<Body>> {
-        // Whoever starts and stops nodes has to see whether they live.
+        // Orchestrators must always be able to probe a node's health.
         if self.audience == Audience::Clients || ["/livez", "/readyz"].contains(&path) {
             return None;
         }
@@ -67,7 +67,7 @@ impl Doorkeeper {
                 let answer = "this port shows its metrics to holders of a certificate of the cluster's CA\n";
                 Some((StatusCode::UNAUTHORIZED, answer).into_response())
             }
-            // Not FAILED_PRECONDITION: a controller that is told that takes the node that it asked for dead.
+            // Not FAILED_PRECONDITION: a controller that receives that code considers the probed node dead.
             (Audience::Members, _) => {
                 let status = Status::unauthenticated(
                     "this port serves nodes that have shown a certificate of the cluster's CA",

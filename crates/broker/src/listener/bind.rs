@@ -1,4 +1,4 @@
-//! Taking a port, early, so that one in use is reported before anything else has happened.
+//! Binds ports early, so that a port in use is reported before any other startup work.
 
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};

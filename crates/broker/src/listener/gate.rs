@@ -1,4 +1,4 @@
-//! How many connections there may be, in all and from one address, and how fast they may come.
+//! Connection limits: in total, per address, and on the accept rate.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -48,7 +48,7 @@ pub struct ConnectionGate {
     listener: Arc<Listener>,
 }
 
-/// What counts for one listener alone.
+/// The limits and counts of a single listener.
 #[derive(Debug, Default)]
 struct Listener {
     counts: ListenerCounts,
@@ -72,7 +72,7 @@ struct Open {
     lately_from: HashMap<IpAddr, Windows>,
 }
 
-/// Holds a connection's place until it is dropped.
+/// A connection's slot under the limits, released on drop.
 #[derive(Debug)]
 pub(super) struct Place {
     address: IpAddr,

@@ -1,7 +1,8 @@
-//! One port for Kafka, gRPC and HTTP, told apart by the first bytes of a connection; with TLS, by those within.
+//! Serves Kafka, gRPC and HTTP on one port. The protocol is detected from a connection's first bytes, after the
+//! handshake if it uses TLS.
 //!
-//! The same server is a broker's client port, a broker's internal port and a controller's port: they
-//! differ in what is mounted.
+//! The same server runs a broker's client port, a broker's internal port and a controller's port. They differ only in
+//! the services that are mounted.
 
 mod audience;
 mod bind;
@@ -40,9 +41,9 @@ use sniff::Protocol;
 use crate::complaints::Complaints;
 use crate::metric_names;
 
-/// After a failed accept (no descriptors left), how long until the next.
+/// The delay after a failed accept, for example when file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How long connections may take to end once they were told to.
+/// How long connections may take to close after shutdown begins.
 const DRAIN: Duration = Duration::from_secs(2);
 
 /// Serves connections that speak Kafka's protocol.
@@ -91,20 +92,20 @@ pub async fn serve(listener: TcpListener, services: Services, gate: ConnectionGa
     let connections = TaskTracker::new();
     loop {
         let accepted = tokio::select! {
-            // A server that was told to stop would close what it accepts, and its successor may have the same socket.
+            // A stopping server would close what it accepts, and its successor may share the socket.
             biased;
             () = stop.cancelled() => break,
             accepted = listener.accept() => accepted,
         };
         match accepted {
             Ok((stream, peer)) => {
-                // An IPv4 client of a dual-stack socket is told as the IPv4 client it is.
+                // Report an IPv4 client of a dual-stack socket by its IPv4 address.
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                 let (port, cut) = (Arc::clone(&port), port.cut.clone());
                 let pace = port.gate.pace();
                 connections.spawn(cut.run_until_cancelled_owned(port.connection(stream, peer)));
                 if !pace.is_zero() {
-                    // The kernel holds the next ones until there is time for them again.
+                    // New connections wait in the kernel's backlog until the rate limit allows them.
                     tokio::select! {
                         () = stop.cancelled() => break,
                         () = tokio::time::sleep(pace) => {}
@@ -119,7 +120,7 @@ pub async fn serve(listener: TcpListener, services: Services, gate: ConnectionGa
             }
         }
     }
-    // Whoever connects from now on is refused, not left waiting for a server that will not come.
+    // Refuse new connections from now on, instead of leaving them in the backlog.
     drop(listener);
     connections.close();
     if timeout(DRAIN, connections.wait()).await.is_err() {
@@ -133,11 +134,11 @@ struct Port {
     services: Services,
     gate: ConnectionGate,
     stop: CancellationToken,
-    /// Cancelled when connections have had their time to end by themselves.
+    /// Cancelled when the drain timeout has expired.
     cut: CancellationToken,
-    /// About connections that there is no room for.
+    /// Limits log lines about connections that could not be accepted.
     refusals: Complaints,
-    /// About clients that speak what this port does not.
+    /// Limits log lines about clients that use the wrong protocol.
     strangers: Complaints,
 }
 
@@ -160,7 +161,7 @@ impl Port {
             () = self.stop.cancelled() => return,
             opened = self.open(stream, peer) => opened,
         };
-        // Whoever says nothing, or what this port does not understand, is not answered.
+        // A peer that sends nothing, or an unsupported protocol, gets no response.
         let Some((protocol, stream, peer)) = opened else {
             return;
         };
@@ -234,7 +235,7 @@ impl Port {
         Some((protocol, stream, peer))
     }
 
-    /// Tells of a client that is in the wrong place.
+    /// Logs a rate-limited warning about a client that uses the wrong protocol.
     fn complain(&self, peer: SocketAddr, what: &str) {
         if let Some(turn) = self.strangers.may_log() {
             warn!(%peer, "{what}{turn}");

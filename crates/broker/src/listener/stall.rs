@@ -1,4 +1,4 @@
-//! Gives up a connection whose peer does not read what is written to it.
+//! Closes a connection whose peer has stopped reading.
 
 use std::io;
 use std::pin::Pin;
@@ -11,7 +11,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 /// How often a peer's patience is asked for again, which may shrink meanwhile.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// A time in which nothing moves.
+/// A period without progress.
 #[derive(Debug, Default)]
 pub(crate) struct Stall {
     began: Option<Instant>,
@@ -40,8 +40,8 @@ impl Stall {
     }
 }
 
-/// A stream whose writes fail once they have made no progress for a while: what waits to be written is
-/// memory that the peer would hold for as long as it likes.
+/// A stream whose writes time out when they make no progress. Otherwise a peer could pin the buffered data in memory
+/// indefinitely.
 pub(crate) struct StallLimit<S, P> {
     inner: S,
     /// How long a write may stall.

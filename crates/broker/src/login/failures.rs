@@ -1,4 +1,4 @@
-//! Slows down whoever guesses passwords.
+//! Throttles password guessing.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ const LONGEST: Duration = Duration::from_secs(5);
 /// Addresses that are remembered. Beyond, each failure counts as the first one.
 const ADDRESSES: usize = 10_000;
 
-/// Logins that failed in the last seconds, by where they came from.
+/// Recent failed logins by source address.
 #[derive(Debug, Default)]
 pub(super) struct Failures(Mutex<HashMap<IpAddr, Windows>>);
 

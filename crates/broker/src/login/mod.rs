@@ -1,6 +1,6 @@
-//! Who may log in at a SASL listener, over Kafka, gRPC or HTTP, and for how long a login and its rights stay valid.
+//! Authentication on SASL listeners over Kafka, gRPC and HTTP, and the lifetime of a login and its permissions.
 //!
-//! The order of messages and what they mean is `security::sasl`'s; here it is found out what they need to know.
+//! `security::sasl` implements the message exchanges. This module performs the lookups that they need.
 
 mod expiry;
 mod failures;

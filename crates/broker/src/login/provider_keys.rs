@@ -22,7 +22,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// The largest key set: providers' have a few keys.
 const MOST_BYTES: usize = 1 << 20;
 
-/// There is nothing to tell good tokens by: a listener that took them would take any.
+/// No keys are configured to verify tokens with, so a listener that accepted tokens would accept any.
 #[derive(Debug, thiserror::Error)]
 #[error("sasl.oauthbearer.jwks.endpoint.url={url}: {why}")]
 pub(crate) struct KeysMissing {

@@ -1,4 +1,4 @@
-//! Finds out what a login asks: whose password it is, and what a token proves.
+//! Verifies the passwords and tokens that logins present.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::session::ImageStore;
 /// Characters of a nonce: more than 128 bits of chance.
 const NONCE: usize = 24;
 
-/// Answers the questions of the logins at one listener.
+/// Verifies credentials for one listener.
 #[derive(Debug)]
 pub(crate) struct Verifier {
     settings: Arc<SaslSettings>,

@@ -1,4 +1,5 @@
-//! Logging in over HTTP and gRPC: each request of a SASL listener says who it is from (RFC 7617, RFC 6750, RFC 7804).
+//! Authentication over HTTP and gRPC: every request to a SASL listener carries credentials (RFC 7617, RFC 6750, RFC
+//! 7804).
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -298,8 +299,8 @@ fn takes_passwords(mechanisms: &[Mechanism]) -> bool {
         .any(|mechanism| *mechanism != Mechanism::OAuthBearer)
 }
 
-/// Passwords that were right, until the cluster's credentials change: a check takes milliseconds, and each request
-/// brings its password along. They are kept as hashes with a key that this process alone has.
+/// Caches verified passwords until the cluster's credentials change, because every request carries its password and a
+/// check takes milliseconds. Entries are hashed with a key that only this process knows.
 #[derive(Debug)]
 struct RightPasswords {
     key: hmac::Key,

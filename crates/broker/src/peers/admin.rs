@@ -1,7 +1,7 @@
-//! Administration by another broker: what only that one can answer, asked over its internal port, and its side of it.
+//! Both sides of admin requests that only a specific broker can serve, forwarded over its internal port.
 //!
-//! Whoever asks introduces itself with each call, as on every internal connection. The broker that is asked answers by
-//! itself or not at all: calls cannot go round.
+//! The caller identifies itself in every call, as on every internal connection. The receiving broker never forwards the
+//! request again, so calls cannot loop.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What this broker does as the leader, for a client of its own or in another broker's name.
+//! Operations that this broker performs as the leader, for its own clients or on behalf of another broker.
 
 use bytes::Bytes;
 use protocol::{ErrorCode, TopicPartition};

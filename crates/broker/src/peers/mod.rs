@@ -1,11 +1,10 @@
-//! The way to other brokers, which is their internal port and nothing else.
+//! Requests to other brokers, always over their internal port.
 //!
-//! [`Relay`] does what a client asked this broker for where it can be done: at a partition's leader, at a group's
-//! coordinator. Of Kafka's requests that is OffsetFetch alone; for gRPC, whatever programs write, read and
-//! commit. It is done by this broker itself, or by another one, asked over its internal port
-//! (`proto/ottla/v1/relay.proto`), which answers by itself or refuses: calls cannot go round.
+//! [`Relay`] executes a client's request at the partition leader or group coordinator. Among Kafka requests only
+//! OffsetFetch is relayed; for gRPC, all produce, fetch and commit calls are. The request runs locally or on another
+//! broker (`proto/ottla/v1/relay.proto`). That broker serves or rejects it but never forwards it, so calls cannot loop.
 //!
-//! One attempt each, but for groups: whoever appends or reads knows what a second attempt may do.
+//! Only group requests are retried here. For appends and reads, the caller decides whether a retry is safe.
 
 pub(crate) mod admin;
 mod connections;
@@ -38,7 +37,7 @@ const MARGIN: Duration = Duration::from_millis(500);
 /// However long a read waits, its answer takes no longer than this beyond it.
 const READ_PATIENCE: Duration = Duration::from_secs(10);
 
-/// The way to leaders and coordinators. A clone is a handle to the same connections.
+/// Routes requests to leaders and coordinators. Clones share the connections.
 #[derive(Clone, Debug)]
 pub(crate) struct Relay {
     broker: Arc<BrokerContext>,

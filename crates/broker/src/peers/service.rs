@@ -1,4 +1,4 @@
-//! The internal port's side: answers other brokers, as the leader or coordinator that they take it for.
+//! The server side of the relay: handles other brokers' requests to this broker as leader or coordinator.
 
 use std::sync::Arc;
 use std::time::Duration;

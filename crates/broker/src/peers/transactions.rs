@@ -1,4 +1,4 @@
-//! What transactions need of other brokers: their coordinators, and the leaders of their partitions.
+//! Requests to transaction coordinators and partition leaders on other brokers.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Between the messages of `relay.proto` and the types of this crate.
+//! Conversions between the messages of `relay.proto` and this crate's types.
 
 use bytes::Bytes;
 use protocol::grpc::v1::{

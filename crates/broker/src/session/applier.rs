@@ -1,4 +1,4 @@
-//! Brings the replicas to the newest image, then shows the image to everybody else.
+//! Applies the newest image to the replicas, then publishes it to the rest of the broker.
 
 use std::sync::Arc;
 

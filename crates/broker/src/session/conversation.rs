@@ -1,4 +1,4 @@
-//! What one session's messages mean: a state machine without stream or clock.
+//! The protocol of one controller session, as a pure state machine without I/O or a clock.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::{ForeignMetadata, MetadataStore, ReplacedQuorum};
 
 const OTHER_ENTRY: &str = "the quorum's metadata ends earlier or has other entries";
 
-/// Why this broker cannot be part of the cluster. A person must see it; trying again does not help.
+/// Why this broker cannot join the cluster. Retrying does not help; an operator must intervene.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SessionRefused {
     /// The controller refuses the broker.
@@ -85,7 +85,7 @@ pub(super) enum Step {
     Voters(Vec<QuorumVoter>),
 }
 
-/// The broker's memory of the metadata log: kept from session to session.
+/// The broker's view of the metadata log, kept across sessions.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     broker: BrokerId,

@@ -1,5 +1,5 @@
-//! The broker's own side of the session timeout: without contact for so long the controller has fenced
-//! it, so it stops leading by itself.
+//! The broker's side of the session timeout. After that long without contact the controller has fenced the broker, so
+//! it resigns its leaderships.
 
 use std::sync::Arc;
 use std::time::Duration;

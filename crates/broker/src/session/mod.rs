@@ -1,19 +1,18 @@
-//! The broker's conversation with the active controller, and what it learns from it: the image of the
-//! cluster.
+//! The broker's session with the active controller, which delivers the cluster's metadata image.
 //!
-//! Three tasks. The *client* holds the stream, folds committed entries into an image and heartbeats; it
-//! finds the active controller again whenever the stream ends. The *applier* brings the replicas to the
-//! newest image and then publishes it: however long that takes, heartbeats go on. The *lease* resigns
-//! leaderships when no controller has been heard of for the session timeout.
+//! There are three tasks. The *client* holds the stream, applies committed entries to an image, sends heartbeats, and
+//! locates the active controller again when the stream ends. The *applier* applies the newest image to the replicas and
+//! then publishes it; heartbeats continue however long that takes. The *lease* resigns leaderships after the session
+//! timeout passes without contact with a controller.
 //!
-//! Nothing is shown or applied before the image contains the broker's own registration: entries from
-//! before it describe an earlier run, whose epochs this process must not resume.
+//! No image is published or applied until it contains the broker's own registration. Earlier entries describe a
+//! previous process, whose epochs this one must not resume.
 //!
-//! Nor is a quorum followed that lacks what this broker has applied, in this run or an earlier one: it would have
-//! logs cut and put aside that the right quorum knows. What was applied lasts in the log directories. A run that
-//! has no image yet first presents the last entry that is remembered there, as if it went on from it; once the
-//! controller has found it in its log, the next session asks for everything. A broker that rejects the quorum
-//! stays up and keeps trying, so that `ottla quorum recover` can read its metadata.
+//! The broker also rejects a quorum that lacks metadata which the broker has applied, in this run or an earlier one.
+//! Following it would truncate valid logs or mark them as stray. The applied metadata is stored in the log directories.
+//! A process without an image first presents the last stored entry, as if resuming from it. Once the controller has
+//! found that entry in its log, the next session requests the full metadata. A broker that rejects the quorum stays up
+//! and keeps retrying, so that `ottla quorum recover` can read its metadata.
 
 mod accepted_recovery;
 mod applier;
@@ -44,7 +43,7 @@ pub use image_store::{ImageBehind, ImageStore};
 pub use metadata_journal::read_stored_metadata;
 pub use metadata_store::MetadataStore;
 
-/// What becomes of images and of lost sessions: the replicas of this broker.
+/// Receives metadata images and notice of lost sessions. This broker's replicas implement it.
 pub trait ImageConsumer: Send + Sync + 'static {
     /// Brings the replicas from `older` to `newer`. `epoch` is this broker's current epoch. From the call on, not
     /// only from the first poll: after [`ImageConsumer::resign_all`] nothing leads by this image.
@@ -96,7 +95,7 @@ pub trait ImageConsumer: Send + Sync + 'static {
     fn hear_cluster_clock(&self, _cluster_ms: i64) {}
 }
 
-/// How the session is kept.
+/// The session's intervals and timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionTimings {
     /// Between heartbeats.
@@ -105,7 +104,7 @@ pub struct SessionTimings {
     pub timeout: Duration,
 }
 
-/// What a broker tells the controller of itself.
+/// The information with which a broker registers.
 #[derive(Clone, Debug)]
 pub struct Introduction {
     /// What clients connect to.
@@ -134,7 +133,7 @@ pub struct Introduction {
     pub damaged: Vec<TopicPartition>,
 }
 
-/// How the broker stands with the controller.
+/// The state of the broker's session with the controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SessionStatus {
     /// A session is open and the broker is registered in it.

@@ -18,7 +18,7 @@ const PART: u64 = 20;
 /// Replicas of one message; the others follow with the next ones.
 const AT_ONCE: usize = 10_000;
 
-/// What was told in one session.
+/// The replica sizes that were reported in one session.
 #[derive(Debug, Default)]
 pub(super) struct SizeNews {
     told: HashMap<TopicPartition, u64>,

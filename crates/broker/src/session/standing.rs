@@ -1,4 +1,4 @@
-//! What the session's tasks share: how the broker stands, and the one way to stop leading.
+//! The state that the session's tasks share: the broker's status, and the single path for resigning leaderships.
 
 use std::sync::Arc;
 

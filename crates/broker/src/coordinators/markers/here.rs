@@ -1,4 +1,4 @@
-//! Ends transactions in partitions that this broker leads.
+//! Writes transaction markers to partitions that this broker leads.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! Markers: how transactions end in the partitions that they have touched.
+//! Transaction markers, which commit or abort a transaction in each of its partitions.
 //!
-//! A coordinator's shard decides and orders ([`MarkerCommand`](coordinator::transaction::MarkerCommand)); [`write_markers`]
-//! sees to the orders of all shards on this broker; the partitions' leaders write.
+//! A coordinator shard decides the outcome and issues a [`MarkerCommand`](coordinator::transaction::MarkerCommand).
+//! [`write_markers`] executes the commands of all shards on this broker, and the partition leaders append the markers.
 
 mod here;
 mod pending;

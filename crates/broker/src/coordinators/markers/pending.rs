@@ -1,11 +1,11 @@
-//! Which markers are still to be written, which are on their way, and what the coordinator has to hear of them: a state
-//! machine that sends nothing itself.
+//! Tracks which markers are unwritten or in flight, and which results to report to the coordinator. This is a pure
+//! state machine that sends nothing itself.
 //!
-//! Each transactional id has one order at a time. A later one waits until no marker of the one before it is on its way,
-//! for under the first protocol a marker that comes late would end the producer's next transaction.
+//! Each transactional id has one active command. A later command waits until no marker of the previous one is in
+//! flight, because under transaction protocol version 1 a late marker would end the producer's next transaction.
 //!
-//! A partition that the broker's image lacks may be deleted, or newer than the image. Its marker is dropped only after a
-//! [`MetadataCheck`] that began after the order arrived, and so after the partition joined the transaction.
+//! A partition that the broker's image lacks may be deleted, or newer than the image. Its marker is dropped only after
+//! a [`MetadataCheck`] that began after the command arrived, and so after the partition joined the transaction.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +31,7 @@ const REPORT_PAUSE: Duration = Duration::from_millis(20);
 /// A partition as transactions know it.
 pub(super) type Place = (TopicName, PartitionIndex);
 
-/// Where a partition is led, according to this broker's image.
+/// The location of a partition's leader, according to this broker's image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Whereabouts {
     /// The image lacks the partition: it was deleted, or the image lags.
@@ -62,7 +62,7 @@ impl Whereabouts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct MetadataCheck(u64);
 
-/// One marker on its way.
+/// A marker in flight.
 #[derive(Clone, Debug)]
 pub(super) struct Sending {
     pub(super) transactional_id: TransactionalId,
@@ -74,7 +74,7 @@ pub(super) struct Sending {
     pub(super) version: TransactionVersion,
 }
 
-/// What is to be done now.
+/// The actions that are due now.
 #[derive(Debug, Default)]
 pub(super) struct Todo {
     /// Markers by the broker that they go to, each to be [answered](PendingMarkers::answered).
@@ -85,7 +85,7 @@ pub(super) struct Todo {
     pub(super) check: Option<MetadataCheck>,
 }
 
-/// How far one partition's marker is.
+/// The state of one partition's marker.
 #[derive(Clone, Copy, Debug)]
 enum Marker {
     /// It is sent at this time, or as soon as somebody else leads than the broker that was tried.
@@ -100,7 +100,7 @@ enum Marker {
     },
 }
 
-/// How far an order is.
+/// The state of a marker command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
     /// Markers are sent until all are settled.
@@ -111,7 +111,7 @@ enum Standing {
     Over,
 }
 
-/// The way of a report to the coordinator.
+/// The state of a report to the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reporting {
     /// One can be made from then on.
@@ -248,7 +248,7 @@ impl PendingMarkers {
     }
 }
 
-/// When an order is to be looked at again.
+/// When a command is next due for processing.
 enum Next {
     /// Never: it is done.
     Done,

@@ -1,4 +1,5 @@
-//! Sees to the markers that this broker's coordinators order: sends what [`PendingMarkers`] says, and tells it the answers.
+//! Executes the marker commands of this broker's coordinators: sends the requests that [`PendingMarkers`] produces and
+//! feeds the responses back to it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +31,7 @@ const AT_ONCE: usize = 4096;
 /// ending, and a call has a limit.
 const MOST_IN_A_CALL: usize = 10_000;
 
-/// What became of something that was sent.
+/// The outcome of a request.
 enum Event {
     Answered(Sending, Result<(), ErrorCode>),
     Reported(MarkerReport, Result<(), ErrorCode>),

@@ -1,4 +1,4 @@
-//! A call in JSON: one of gRPC, made within the broker.
+//! Serves a JSON call by making the equivalent gRPC call inside the broker.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

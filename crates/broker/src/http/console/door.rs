@@ -1,9 +1,11 @@
-//! Which browsers are let in: those whose page is this broker's own.
+//! The console's origin check: only pages served by this broker may call it.
 //!
-//! Any page on the web can have a browser call a port of its own machine, or of the network behind it. It cannot choose
-//! the headers that say where it came from: `Host` is the name by which the browser found this broker, which an attacker's
-//! DNS can lead here but not rename; `Origin` is the page's own; and a header of ours cannot be sent to another site
-//! without asking it first, which nothing here answers.
+//! Any web page can make a browser call a port on the browser's machine or network, but it cannot forge these headers:
+//!
+//! - `Host` is the name that the browser resolved. An attacker's DNS can point a name at this broker but cannot change
+//!   the header.
+//! - `Origin` identifies the calling page.
+//! - A custom header on a cross-site request requires a CORS preflight, which this server never grants.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -41,7 +43,7 @@ const HEADERS: [(HeaderName, &str); 5] = [
     ),
 ];
 
-/// The names by which browsers may know a broker, beside those of the machine that they run on.
+/// The host names that browsers may use for this broker, in addition to those of their own machine.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Names(Arc<BTreeSet<String>>);
 

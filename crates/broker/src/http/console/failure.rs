@@ -1,4 +1,4 @@
-//! What a call in JSON is answered that fails.
+//! The error response of a JSON call.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};

@@ -1,4 +1,5 @@
-//! Messages of the services as JSON, by protobuf's own mapping, told from the descriptors that reflection has too.
+//! Converts service messages to and from protobuf's canonical JSON mapping, using the same descriptors as gRPC
+//! reflection.
 
 use std::sync::{Arc, LazyLock};
 
@@ -107,7 +108,7 @@ fn parts(json: &[u8]) -> usize {
     parts
 }
 
-/// Where messages are turned from one form into the other. A clone is the same.
+/// Converts messages between JSON and protobuf. Clones share the state.
 #[derive(Clone, Debug)]
 pub(super) struct Workshop(Arc<Semaphore>);
 

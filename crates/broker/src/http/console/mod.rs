@@ -1,8 +1,8 @@
-//! The console of a broker: its pages, and the same calls as gRPC has, in JSON.
+//! The broker's web console: its static pages, and the gRPC API as JSON.
 //!
-//! There is no second way to the data: a call in JSON becomes one of gRPC and goes through the same services, with the
-//! same caller, so that its rights, limits and quotas are the same too. What is added here is what a browser needs: that
-//! no other site's page can call ([`door`]), and that nobody changes anything who may not ([`rights`]).
+//! A JSON call is converted to gRPC and passes through the same services with the same caller, so the same ACLs, limits
+//! and quotas apply. This module adds only what browsers need: an origin check ([`door`]) and a check on who may make
+//! changes ([`rights`]).
 
 mod call;
 mod door;

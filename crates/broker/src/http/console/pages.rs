@@ -1,4 +1,4 @@
-//! The pages' files, which the binary brings along.
+//! The console's static files, embedded in the binary.
 
 use std::io::Write;
 use std::sync::LazyLock;

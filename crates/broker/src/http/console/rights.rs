@@ -1,10 +1,10 @@
-//! Who may change something by way of the console.
+//! Decides who may make changes through the console.
 
 use std::net::IpAddr;
 
 use axum::http::HeaderMap;
 
-/// What the console lets anybody do at most (`ottla.console.access`).
+/// The maximum access that the console grants (`ottla.console.access`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ConsoleAccess {
     /// There is none.
@@ -28,7 +28,7 @@ impl ConsoleAccess {
     }
 }
 
-/// What a broker is told of its console.
+/// The console's settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsoleSettings {
     /// `ottla.console.access`.
@@ -37,7 +37,7 @@ pub struct ConsoleSettings {
     pub hosts: Vec<String>,
 }
 
-/// Whether somebody judges what each client may do.
+/// Whether clients' requests are subject to authorization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Judged {
     /// ACLs do.
@@ -46,14 +46,14 @@ pub(crate) enum Judged {
     ByNobody,
 }
 
-/// What the settings and the broker's ACLs leave to those who come by a browser.
+/// The access that the settings and the broker's ACLs allow console users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ConsoleRights {
     pub(crate) access: ConsoleAccess,
     pub(crate) judged: Judged,
 }
 
-/// What one client may do by way of the console, as far as the console judges it.
+/// The access that the console's own check grants one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Granted {
     Read,

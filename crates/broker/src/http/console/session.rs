@@ -1,4 +1,4 @@
-//! Who somebody is who comes by the console, and what the console lets them do.
+//! The identity and permissions of a console user.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
