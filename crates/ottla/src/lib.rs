@@ -25,7 +25,7 @@ struct Arguments {
     command: Command,
 }
 
-/// Does what the command line says.
+/// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
     let arguments = Arguments::parse();
     match arguments.command.run() {

@@ -210,7 +210,7 @@ fn the_only_replica_is_waited_for_while_its_folder_is_missing_or_old() {
     println!("the last copy is gone | {said}");
     assert!(!unsure.status.success() && !scene.has_leader(), "{said}");
     assert!(
-        said.contains("offsets 0 to 19") && said.contains("with --yes you accept the loss"),
+        said.contains("offsets 0 to 19") && said.contains("pass --yes to accept the data loss"),
         "{said}"
     );
     let recovered = scene.ask(&["partitions", "recover", TOPIC, "--yes"]);

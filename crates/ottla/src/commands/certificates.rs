@@ -85,7 +85,7 @@ impl Certificates {
             CertificatesCommand::CreateAuthority { authority, days } => {
                 create_authority(&authority, "Ottla CA", days)?;
                 print_line!(
-                    "made an authority in {}. Keep {AUTHORITY_KEY} where no node and no client is",
+                    "created a CA in {}. Keep {AUTHORITY_KEY} away from nodes and clients",
                     authority.display()
                 );
             }
@@ -105,7 +105,7 @@ impl Certificates {
                         hosts,
                         node: None,
                     },
-                    (None, None) => bail!("say whom it is for: --node or --name"),
+                    (None, None) => bail!("specify the certificate's subject with --node or --name"),
                 };
                 issue(&authority, &holder, days, &out)?;
                 print_line!("wrote {}", out.display());
@@ -121,7 +121,7 @@ pub(super) fn create_authority(dir: &Path, name: &str, days: u32) -> anyhow::Res
     let key = dir.join(AUTHORITY_KEY);
     ensure!(
         !key.exists(),
-        "{} is there: this folder has an authority",
+        "{} exists: this directory already has a CA",
         key.display()
     );
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;

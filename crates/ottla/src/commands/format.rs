@@ -45,12 +45,12 @@ impl Format {
         let metadata_dir = node.controller.as_ref().map(|controller| &controller.log_dir);
         ensure!(
             first_credentials.is_none() || metadata_dir.is_some(),
-            "node {} is no controller: --add-scram is for those",
+            "node {} is not a controller: --add-scram applies only to controllers",
             node.node_id
         );
         ensure!(
             !self.no_initial_controllers || metadata_dir.is_some(),
-            "node {} is no controller: --no-initial-controllers is for those",
+            "node {} is not a controller: --no-initial-controllers applies only to controllers",
             node.node_id
         );
         for dir in directories(&node) {
@@ -89,7 +89,7 @@ impl Format {
                     }
                     if !self.ignore_formatted {
                         bail!(
-                            "{} is formatted already for node {} of this cluster; --ignore-formatted leaves it as it is",
+                            "{} is formatted already for node {} of this cluster; use --ignore-formatted to skip it",
                             dir.display(),
                             node.node_id
                         );

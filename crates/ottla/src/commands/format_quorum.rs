@@ -170,11 +170,11 @@ impl FormatQuorum {
             Plan::Leave => {
                 for (seat, _) in blank {
                     eprint_line!(
-                        "ottla: {seat} is blank, and this cluster has run before: what was there is gone. \
+                        "ottla: {seat} is blank, but this cluster has run before, so its data was lost. \
                          It stays unformatted, and its controller will refuse to start"
                     );
                 }
-                print_line!("the cluster was born before; nothing was formatted");
+                print_line!("the controllers are already formatted; nothing was formatted");
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -228,7 +228,7 @@ fn look(dir: &Path) -> anyhow::Result<Found> {
             has_run: has_more,
         }),
         None if has_more => bail!(
-            "{} has files and no {}: it is not a new controller's",
+            "{} has files and no {}: a new controller needs an empty directory",
             dir.display(),
             meta_properties::FILE_NAME
         ),

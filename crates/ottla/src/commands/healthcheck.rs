@@ -50,7 +50,7 @@ impl Healthcheck {
             thread::sleep(ASK_AGAIN);
             answer = ask(self.address(), path, timeout);
         }
-        let answer = answer.with_context(|| format!("no answer from {}", self.address()))?;
+        let answer = answer.with_context(|| format!("no response from {}", self.address()))?;
         let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body.trim());
         print_line!("{body}");
         Ok(if is_yes(&answer) {

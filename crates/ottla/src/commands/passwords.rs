@@ -21,7 +21,7 @@ pub(super) fn read(file: Option<&Path>, user: &str) -> anyhow::Result<Secret> {
     } else if io::stdin().is_terminal() {
         let first = ask(&format!("Password for {user}: "))?;
         let again = ask("Once more: ")?;
-        ensure!(first == again, "these are two different passwords");
+        ensure!(first == again, "the passwords do not match");
         first
     } else {
         line()?
@@ -35,12 +35,12 @@ fn ask(question: &str) -> anyhow::Result<Secret> {
     write!(io::stderr(), "{question}")?;
     io::stderr().flush()?;
     let terminal = io::stdin();
-    let before = tcgetattr(&terminal).context("cannot ask at this terminal")?;
+    let before = tcgetattr(&terminal).context("cannot prompt for a password on this terminal")?;
     let mut silent = before.clone();
     silent.local_modes.remove(LocalModes::ECHO);
-    tcsetattr(&terminal, OptionalActions::Flush, &silent).context("cannot ask at this terminal")?;
+    tcsetattr(&terminal, OptionalActions::Flush, &silent).context("cannot prompt for a password on this terminal")?;
     let typed = line();
-    tcsetattr(&terminal, OptionalActions::Now, &before).context("this terminal shows nothing any more")?;
+    tcsetattr(&terminal, OptionalActions::Now, &before).context("cannot turn terminal echo back on")?;
     eprint_line!("");
     typed
 }

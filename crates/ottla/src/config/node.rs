@@ -170,7 +170,7 @@ fn voters(reader: &Reader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
     let bootstrap = "controller.quorum.bootstrap.servers";
     ensure!(
         !voters.is_empty() || !reader.list(bootstrap).is_empty(),
-        "required configuration {key} is missing: id@host:port of every controller; or {bootstrap}, where a cluster is there"
+        "required configuration {key} is missing: id@host:port of every controller; or {bootstrap} to join an existing cluster"
     );
     Ok(voters)
 }
@@ -195,7 +195,7 @@ fn log_dirs(reader: &Reader<'_>) -> anyhow::Result<Vec<PathBuf>> {
     }
     ensure!(
         !dirs.is_empty(),
-        "required configuration log.dirs is missing: where this node keeps its data"
+        "required configuration log.dirs is missing: set it to this node's data directories"
     );
     Ok(dirs.into_iter().map(PathBuf::from).collect())
 }
@@ -223,7 +223,7 @@ fn controller(
         .find(|listener| names.contains(&listener.name))
         .with_context(|| {
             format!(
-                "listeners has none of controller.listener.names ({}): where would this controller listen?",
+                "listeners has none of controller.listener.names ({}): add a listener for the controller",
                 names.join(", ")
             )
         })?;

@@ -41,7 +41,7 @@ fn mechanisms(reader: &Reader<'_>) -> anyhow::Result<Vec<Mechanism>> {
         let mechanism = Mechanism::from_name(&name).with_context(|| {
             let all = Mechanism::ALL.map(Mechanism::name).join(", ");
             format!(
-                "{}={name}: there is no such way to log in, only {all}",
+                "{}={name}: unsupported SASL mechanism; expected one of {all}",
                 reader.called(key)
             )
         })?;

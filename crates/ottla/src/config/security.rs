@@ -76,7 +76,7 @@ pub(super) fn node_tls(
                 Some(tls::tls(&reader, ClientAuth::Required).with_context(|| format!("listener {name}"))?)
             }
             SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => bail!(
-                "listener {name}: nodes know each other by certificates, not by passwords: its protocol can be PLAINTEXT \
+                "listener {name}: nodes authenticate each other with certificates, not passwords: its protocol can be PLAINTEXT \
                  or SSL, not {}",
                 protocol.name()
             ),
@@ -91,7 +91,7 @@ pub(super) fn node_tls(
     let Some(tls) = found.flatten() else {
         ensure!(
             reader.text(step).is_none(),
-            "{step} says how the internal listener goes over to TLS: map {} to SSL in listener.security.protocol.map",
+            "{step} controls the internal listener's migration to TLS: map {} to SSL in listener.security.protocol.map",
             listeners.join(" and ")
         );
         return Ok(None);

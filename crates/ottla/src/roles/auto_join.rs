@@ -58,7 +58,7 @@ pub(super) fn join(
                     message,
                 }),
                 Err(error) => {
-                    tracing::debug!(%error, "no quorum takes this controller in yet");
+                    tracing::debug!(%error, "no quorum has accepted this controller yet");
                     sleep(AGAIN).await;
                     continue;
                 }
@@ -69,7 +69,7 @@ pub(super) fn join(
             };
             tracing::warn!(
                 reason = refused.message,
-                "the quorum does not take this controller in yet"
+                "the quorum has not accepted this controller yet"
             );
             if refused.code == i32::from(ErrorCode::DuplicateVoter.code()) {
                 remove_predecessor(&controllers, own.node_id.get(), &directory_id).await;
@@ -95,6 +95,6 @@ async fn remove_predecessor(controllers: &ControllerClient, node_id: i32, own: &
         directory_id: other.directory_id,
     };
     if let Err(error) = controllers.remove_voter(request, deadline).await {
-        tracing::warn!(%error, "the disk that has this controller's id keeps its vote");
+        tracing::warn!(%error, "the voter with this node id and another directory id remains in the quorum");
     }
 }

@@ -6,7 +6,7 @@ use anyhow::Context;
 use broker::{
     config::ConnectionLimits,
     http::{self, Readiness},
-    listener::{self, Audience, ConnectionGate, Http2Windows, Services, Tls},
+    listener::{self, PeerPolicy, ConnectionGate, Http2Windows, Services, Tls},
 };
 use controller::{Controller, ControllerConfig, ControllerHandle, RaftSettings};
 use metadata::configs::{NodeDefaults, node_default};
@@ -37,9 +37,9 @@ pub(super) async fn start(
 ) -> anyhow::Result<RunningController> {
     let socket = listener::bind(&settings.listen).await?;
     let address = socket.local_addr().context("the internal port has no address")?;
-    let audience = Audience::of_nodes(tls);
-    if !address.ip().is_loopback() && audience != Audience::Members {
-        tracing::warn!(%address, "the internal port is not authenticated: keep it from anybody but this cluster's nodes, or give them certificates (docs/security.md)");
+    let audience = PeerPolicy::of_nodes(tls);
+    if !address.ip().is_loopback() && audience != PeerPolicy::Members {
+        tracing::warn!(%address, "the internal port is not authenticated: restrict access to this cluster's nodes, or give them certificates (docs/security.md)");
     }
     let value = |key: &str| {
         node.properties
@@ -146,7 +146,7 @@ impl RunningController {
         self.handle.stopped().await;
         self.stop_port.cancel();
         if let Err(error) = self.port.await {
-            tracing::error!(%error, "the internal port did not end in order");
+            tracing::error!(%error, "the internal listener did not shut down cleanly");
         }
     }
 }

@@ -10,6 +10,6 @@ const MOST: u64 = 1 << 17;
 pub(super) fn reserve(limit: Option<u64>) {
     let last = limit.unwrap_or(MOST).clamp(1, MOST) - 1;
     if let Err(error) = rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), last as i32) {
-        tracing::debug!(%error, "the table of file descriptors grows as it fills");
+        tracing::debug!(%error, "cannot preallocate the file descriptor table; it will grow on demand");
     }
 }

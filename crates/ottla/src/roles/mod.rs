@@ -20,12 +20,12 @@ use crate::config::NodeConfig;
 /// Runs the node until a signal or its own end. The exit code is 0 after an orderly end.
 pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
     for key in &node.properties.without_effect {
-        tracing::warn!(key, "this configuration key of Kafka's has no effect in Ottla");
+        tracing::warn!(key, "this Kafka configuration key has no effect in Ottla");
     }
     for variable in &node.properties.strange_variables {
         tracing::warn!(
             variable,
-            "this variable of the environment stands for no configuration key"
+            "this environment variable matches no configuration key"
         );
     }
     let descriptors = storage::descriptors::raise_limit();

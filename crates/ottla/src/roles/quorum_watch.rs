@@ -60,7 +60,7 @@ async fn complain(
             complain_at = None;
             if complained {
                 complained = false;
-                tracing::info!("a quorum of controllers is there");
+                tracing::info!("the controller quorum is available");
             }
         }
         tokio::select! {

@@ -20,7 +20,7 @@ pub(crate) fn watch() -> anyhow::Result<CancellationToken> {
                 _ = interrupt.recv() => {}
             }
             if told_before {
-                tracing::warn!("told a second time: ending at once");
+                tracing::warn!("received a second signal; exiting immediately");
                 std::process::exit(TOLD_TWICE);
             }
             tracing::info!("told to end: ending in order");

@@ -28,14 +28,14 @@ fn wrong_advertised_addresses() {
         &mut doctor(loopback(port)),
         &[
             &format!(
-                "dns: Broker 4 sends clients to {NO_SUCH_HOST}:9092: {NO_SUCH_HOST} does not resolve here."
+                "dns: Broker 4 advertises {NO_SUCH_HOST}:9092: {NO_SUCH_HOST} does not resolve here."
             ),
             &format!(
-                "advertised-address: Broker 2 sends clients to 127.0.0.1:{closed}, which is this machine: the \
+                "advertised-address: Broker 2 advertises 127.0.0.1:{closed}, which is this machine: the \
                   connection is refused."
             ),
             &format!(
-                "advertised-address: Broker 3 sends clients to localhost:{port}, which is this machine: broker 1 \
+                "advertised-address: Broker 3 advertises localhost:{port}, which is this machine: broker 1 \
                   answers there."
             ),
         ],

@@ -168,7 +168,7 @@ fn logins_and_rights() {
                 port,
                 &login("SCRAM-SHA-256", "admin"),
                 "login",
-                "the port takes PLAIN; you asked for SCRAM-SHA-256",
+                "the port accepts PLAIN; you asked for SCRAM-SHA-256",
             ),
             (port, &login("PLAIN", "nobody"), "login", "the login is refused"),
         ],

@@ -222,7 +222,7 @@ impl Acls {
                 let filter = who.wire(resource, pattern.as_str());
                 ensure!(
                     filter != AdminAclFilter::default(),
-                    "this would remove every ACL: say which, by --principal, --topic and so on"
+                    "this would remove every ACL: add a filter such as --principal or --topic"
                 );
                 remove(&self.target, filter)
             }
@@ -293,7 +293,7 @@ fn list(target: &Target, filter: AdminAclFilter) -> anyhow::Result<ExitCode> {
 fn add(target: &Target, acls: Vec<AdminAcl>) -> anyhow::Result<ExitCode> {
     ensure!(
         !acls.is_empty(),
-        "about what? Name a --topic, a --group, a --transactional-id or the --cluster"
+        "no resource given: specify --topic, --group, --transactional-id or --cluster"
     );
     target.run(async |mut client| {
         let request = AddAclsRequest { acls: acls.clone() };

@@ -45,14 +45,14 @@ impl Balance {
 fn rows(balance: Described) -> Rows {
     let mut rows = Rows::new(["what", "broker", "topic", "partition", "from", "to", "why"]);
     for absent in balance.absent {
-        let away = format!("away for {} s", absent.for_ms / 1_000);
+        let away = format!("down for {} s", absent.for_ms / 1_000);
         let why = match absent.recovery_in_ms {
-            Some(0) => format!("{away}: its replicas are built elsewhere"),
+            Some(0) => format!("{away}: its replicas are rebuilt on other brokers"),
             Some(left) => format!(
-                "{away}: its replicas are built elsewhere in {} s",
+                "{away}: its replicas are rebuilt on other brokers in {} s",
                 left.div_euclid(1_000) + 1
             ),
-            None => format!("{away}: its replicas wait for it"),
+            None => format!("{away}: its replicas stay assigned to it"),
         };
         rows.push(of_broker("away", absent.broker_id, why));
     }
@@ -60,7 +60,7 @@ fn rows(balance: Described) -> Rows {
         rows.push(of_broker(
             "drained",
             broker,
-            "an operator wants it empty".to_owned(),
+            "an operator is draining it".to_owned(),
         ));
     }
     for broker in balance.unregistered {
@@ -69,7 +69,7 @@ fn rows(balance: Described) -> Rows {
     }
     if balance.pinned_partitions > 0 {
         let why = format!(
-            "partitions that stay where an operator put them: {}; `ottla partitions unpin` lets them move",
+            "partitions pinned by an operator: {}; `ottla partitions unpin` lets them move",
             balance.pinned_partitions
         );
         let mut row = [const { Value::Null }; 7];

@@ -117,7 +117,7 @@ impl Brokers {
             }),
             Action::Drain { id } => self.target.run(async |mut client| {
                 decommission::drain(&mut client, id).await?;
-                print_line!("broker {id} hands over its replicas: ottla balance status shows how far it is");
+                print_line!("broker {id} is being drained: `ottla balance status` shows the progress");
                 Ok(ExitCode::SUCCESS)
             }),
             Action::Resume { id } => self.target.run(async |mut client| {
@@ -197,8 +197,8 @@ async fn describe(mut client: Admin, ids: Vec<i32>, format: Format) -> anyhow::R
     rows.print_if_any(format);
     if let Some((id, name)) = aside {
         eprint_line!(
-            "What lies aside is kept until its topic is deleted, and taken back where the metadata asks for it. To \
-             remove it for good, one by one: ottla brokers remove-stray {id} {name}"
+            "A stray replica is kept until its topic is deleted, and is reused if it is assigned here again. To \
+             delete one permanently, run: ottla brokers remove-stray {id} {name}"
         );
     }
     Ok(code)

@@ -117,6 +117,6 @@ fn wanted((name, level): (String, String)) -> anyhow::Result<WantedLevel> {
     let level = level
         .trim()
         .parse()
-        .with_context(|| format!("{level:?} is no level of {name}: give a number"))?;
+        .with_context(|| format!("{level:?} is not a valid level of {name}: expected a number"))?;
     Ok(WantedLevel { name, level })
 }

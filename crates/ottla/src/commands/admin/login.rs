@@ -57,7 +57,7 @@ pub(super) enum Fallback {
 pub(super) fn authorization(text: &str) -> anyhow::Result<HeaderValue> {
     let mut value = HeaderValue::from_str(text)
         .ok()
-        .context("the login cannot stand in a header")?;
+        .context("the credentials are not a valid HTTP header value")?;
     value.set_sensitive(true);
     Ok(value)
 }
@@ -65,7 +65,7 @@ pub(super) fn authorization(text: &str) -> anyhow::Result<HeaderValue> {
 pub(super) fn basic(user: &str, password: &Secret) -> anyhow::Result<HeaderValue> {
     anyhow::ensure!(
         !user.contains(':'),
-        "the user's name has a colon, which no header can carry"
+        "the user name contains a colon, which HTTP Basic authentication does not allow"
     );
     let encoded = STANDARD.encode(format!("{user}:{}", password.expose()));
     authorization(&format!("Basic {encoded}"))
@@ -199,10 +199,10 @@ impl AuthenticatedChannel {
                 self.has_fallen_back.store(true, Ordering::Relaxed);
                 return self.send_with_password(request, login).await;
             }
-            (Some(offered), _) => format!("the port takes {offered}; you asked for {wanted}"),
+            (Some(offered), _) => format!("the port accepts {offered}; you asked for {wanted}"),
             (None, Fallback::Never) => format!(
-                "the broker is of an earlier release and needs the password itself, which SASL_PLAINTEXT would send in clear \
-                 text: upgrade the broker, use SASL_SSL, or add {ALLOW_CLEARTEXT}=true to the file of --command-config"
+                "the broker runs an older release and needs the password itself, which SASL_PLAINTEXT would send in clear \
+                 text: upgrade the broker, use SASL_SSL, or add {ALLOW_CLEARTEXT}=true to the --command-config file"
             ),
         };
         let mut status = Status::failed_precondition(why);

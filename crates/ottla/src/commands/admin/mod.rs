@@ -140,14 +140,14 @@ fn answer<T>(result: Result<tonic::Response<T>, tonic::Status>) -> anyhow::Resul
         Ok(response) => Ok(response.into_inner()),
         Err(status) if status.code() == Code::Unauthenticated => {
             bail!(
-                "{}: --command-config names a file with your login",
+                "{}: pass a file with your credentials to --command-config",
                 status.message()
             )
         }
         // The error came from the transport, not from the broker.
         Err(status) if std::error::Error::source(&status).is_some() => bail!(
-            "the connection broke before the answer came ({}): if the port asks for TLS, --command-config names a file \
-             with security.protocol and what belongs to it",
+            "the connection closed before a response arrived ({}): if the port requires TLS, pass --command-config a file \
+             with security.protocol and the ssl.* settings",
             status.message()
         ),
         Err(status) => bail!("{}", status.message()),
@@ -180,7 +180,7 @@ fn confirm(yes: bool) -> anyhow::Result<()> {
     }
     let input = std::io::stdin();
     if !input.is_terminal() {
-        bail!("nothing is changed: with --yes you accept the loss");
+        bail!("nothing was changed: pass --yes to accept the data loss");
     }
     std::io::Write::write_all(&mut std::io::stderr(), b"Do you accept the loss? Type yes: ")?;
     let mut said = String::new();

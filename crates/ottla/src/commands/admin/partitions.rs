@@ -124,7 +124,7 @@ impl Partitions {
                         ..PartitionTarget::default()
                     })
                     .collect();
-                ensure!(!wishes.is_empty(), "nothing of it is being moved");
+                ensure!(!wishes.is_empty(), "no matching reassignment is in progress");
                 alter(client, wishes, format).await
             }),
             Action::Unpin { topic, partition } => self

@@ -125,7 +125,7 @@ async fn replace(client: &mut Admin, node: i32, address: &str, patience: &Patien
     check(added.error.as_ref())?;
     if !same_node && added.node_id == Some(node) {
         bail!(
-            "controller {node} at {address} is in the quorum already: name the one that is to take its place"
+            "controller {node} at {address} is already in the quorum: give the address of its replacement"
         );
     }
     tell_added(&added);
@@ -159,7 +159,7 @@ async fn remove(client: &mut Admin, node: i32, directory_id: Option<String>) -> 
     };
     let removed = answer(client.remove_controller(request).await)?;
     check(removed.error.as_ref())?;
-    print_line!("controller {node} is out of the quorum: stop it, if it still runs");
+    print_line!("controller {node} was removed from the quorum: stop it if it is still running");
     Ok(())
 }
 

@@ -76,7 +76,7 @@ impl Entity {
         for name in [&self.user, &self.client, &self.ip].into_iter().flatten() {
             ensure!(
                 !name.is_empty(),
-                "a name is empty: everybody else is meant by --user-defaults and so on"
+                "a name is empty: for a default quota, use --user-defaults, --client-defaults or --ip-defaults"
             );
         }
         let part = |name: Option<String>, is_default: bool| name.or_else(|| is_default.then(String::new));
@@ -92,7 +92,7 @@ impl Entity {
         let entity = self.wire()?;
         ensure!(
             entity != QuotaEntity::default(),
-            "whose? Name a --user, a --client or an --ip"
+            "no entity given: specify --user, --client or --ip"
         );
         Ok(entity)
     }

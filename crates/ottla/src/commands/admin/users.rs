@@ -85,7 +85,7 @@ impl Users {
             Action::Remove { user } => self.target.run(async |mut client| {
                 let request = RemoveUserRequest { user: user.clone() };
                 check(answer(client.remove_user(request).await)?.error.as_ref())?;
-                print_line!("{user} has no password any more");
+                print_line!("{user} no longer has a password");
                 Ok(ExitCode::SUCCESS)
             }),
         }

@@ -83,7 +83,7 @@ impl Consume {
         );
         ensure!(
             !self.exit || (self.topics.len() == 1 && !self.topics[0].starts_with('^')),
-            "--exit needs a single topic: the ends of several cannot be told apart"
+            "--exit needs a single topic: end-of-partition events do not identify the topic"
         );
         // For the signals alone: the consumer has threads of its own.
         let signals = tokio::runtime::Builder::new_multi_thread()
@@ -187,7 +187,7 @@ impl Consume {
         let found = metadata
             .topics()
             .first()
-            .context("the cluster answered without the topic")?;
+            .context("the metadata response does not include the topic")?;
         if let Some(error) = found.error() {
             bail!("topic {topic}: {}", RDKafkaErrorCode::from(error));
         }
@@ -270,7 +270,7 @@ fn commit_at_last(consumer: &BaseConsumer<Printing>) -> anyhow::Result<()> {
     loop {
         match consumer.context().commit(consumer) {
             Err(error) if comes_too_early(&error) && Instant::now() < deadline => thread::sleep(LOOK),
-            committed => return committed.context("what was printed could not be committed"),
+            committed => return committed.context("cannot commit the offsets of the printed records"),
         }
     }
 }
@@ -309,7 +309,7 @@ fn commits(config: &ClientConfig) -> anyhow::Result<Commits> {
         Some(ms) => {
             let ms = ms
                 .parse()
-                .with_context(|| format!("auto.commit.interval.ms={ms} is no number of milliseconds"))?;
+                .with_context(|| format!("auto.commit.interval.ms={ms} is not a number of milliseconds"))?;
             Duration::from_millis(ms)
         }
     };

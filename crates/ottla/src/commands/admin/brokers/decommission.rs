@@ -62,7 +62,7 @@ pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<E
     ensure!(
         !is_voter || broker.fenced,
         "node {id} is also one of the {} voters of the controller quorum, and decommissioning would stop that voter for \
-         good. Hand its vote over first (`ottla quorum replace {id} HOST:PORT`, or `ottla quorum remove {id}`). To keep \
+         good. Replace or remove the voter first (`ottla quorum replace {id} HOST:PORT`, or `ottla quorum remove {id}`). To keep \
          the controller and only move the replicas, use `ottla brokers drain {id}`",
         quorum.voters.len()
     );

@@ -89,7 +89,7 @@ fn topic(text: &str) -> anyhow::Result<AssignedTopic> {
     let partitions = partitions.split(',').filter(|part| !part.is_empty()).map(|part| {
         part.trim()
             .parse()
-            .with_context(|| format!("{text:?}: {part:?} is not a partition's number"))
+            .with_context(|| format!("{text:?}: {part:?} is not a partition number"))
     });
     Ok(AssignedTopic {
         topic: topic.to_owned(),
@@ -106,7 +106,7 @@ pub(super) async fn run(
     let reply = answer(client.reset_group_offsets(request).await);
     let reply = if executed {
         // Without a response, it is unknown whether the reset was applied.
-        reply.context("it may have been done: see `ottla groups lag` before you try again")?
+        reply.context("the offsets may have been reset: check `ottla groups lag` before retrying")?
     } else {
         reply?
     };
@@ -129,7 +129,7 @@ pub(super) async fn run(
     }
     rows.print(format);
     if !executed {
-        eprint_line!("ottla: nothing was changed; add --execute to do it");
+        eprint_line!("ottla: nothing was changed; add --execute to apply the new offsets");
     }
     Ok(code)
 }

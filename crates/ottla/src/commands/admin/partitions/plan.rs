@@ -30,14 +30,14 @@ const fn first_version() -> i32 {
 /// Reads a plan, as Kafka's tool writes it or as an editor saves it.
 pub(super) fn read(path: &Path) -> anyhow::Result<Vec<PartitionTarget>> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-    parse(&text).with_context(|| format!("{} is no plan of reassignments", path.display()))
+    parse(&text).with_context(|| format!("{} is not a valid reassignment plan", path.display()))
 }
 
 fn parse(text: &str) -> anyhow::Result<Vec<PartitionTarget>> {
     let plan: Plan = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
     ensure!(
         plan.version == first_version(),
-        "its version is {}; only version 1 is known",
+        "its version is {}; only version 1 is supported",
         plan.version
     );
     let targets = plan.partitions.into_iter().map(|entry| {
@@ -53,7 +53,7 @@ fn parse(text: &str) -> anyhow::Result<Vec<PartitionTarget>> {
         );
         ensure!(
             log_dirs.iter().all(|directory| directory == "any"),
-            "partition {partition} of {topic} names log directories, which kafka-reassign-partitions can move replicas to"
+            "partition {partition} of {topic} names log directories; use kafka-reassign-partitions to move replicas between them"
         );
         Ok(PartitionTarget {
             topic,

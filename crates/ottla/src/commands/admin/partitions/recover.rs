@@ -59,7 +59,7 @@ impl Recover {
     pub(super) async fn run(self, mut client: Admin, format: Format) -> anyhow::Result<ExitCode> {
         let cases = self.leaderless(&mut client).await?;
         if cases.is_empty() {
-            eprint_line!("Every partition that is meant has a leader: there is nothing to recover.");
+            eprint_line!("Every selected partition has a leader: there is nothing to recover.");
             return Ok(ExitCode::SUCCESS);
         }
         let mut chosen = Vec::new();
@@ -74,7 +74,7 @@ impl Recover {
         }
         ensure!(
             !chosen.is_empty(),
-            "no broker answers that has a replica: start one of them"
+            "no broker with a replica responds: start one of them"
         );
         confirm(self.yes)?;
         let request = AdminRecoverPartitionsRequest {
@@ -207,7 +207,7 @@ fn found(told: &Result<Vec<ReplicaSize>, String>, topic: &str, partition: i32) -
             end,
         },
         Some(None) => {
-            Found::Silent("it is of an earlier release, and does not tell its log's end".to_owned())
+            Found::Silent("it runs an older release that does not report its log end offset".to_owned())
         }
         None => Found::Nothing,
     }
@@ -272,7 +272,7 @@ impl Case {
                 Found::Silent(_) => "; has every acknowledged record",
                 // It would lead otherwise.
                 Found::Log { .. } | Found::Nothing => {
-                    "; its disk with every acknowledged record is not there"
+                    "; its disk with every acknowledged record is missing"
                 }
             };
             let leads = if choice.is_some_and(|(leader, _)| leader == *broker) {
@@ -289,17 +289,17 @@ impl Case {
             .map(|(broker, _)| broker.to_string())
             .collect();
         let lost = match choice {
-            None => "Nobody can lead it before one of them is started.".to_owned(),
+            None => "No leader can be elected until one of them is started.".to_owned(),
             Some((leader, _)) if self.substitute.is_some() => format!(
                 "Broker {leader} will lead with an empty log. All records of the partition will be lost, even if broker {} \
                  comes back. If it can be started, do that instead.",
                 silent.join(" or ")
             ),
             Some((leader, _)) if silent.is_empty() => {
-                format!("Lost is whatever broker {leader} does not have.")
+                format!("Records missing on broker {leader} will be lost.")
             }
             Some((leader, _)) => format!(
-                "Lost is whatever broker {leader} does not have, for good, also if broker {} comes back. If it can be \
+                "Records missing on broker {leader} will be lost permanently, even if broker {} comes back. If it can be \
                  started, do that instead.",
                 silent.join(" or ")
             ),
@@ -414,7 +414,7 @@ mod tests {
     fn a_person_reads_who_has_what_and_what_is_lost() {
         let older = case(vec![(1, log(2, 9))]).tell();
         assert!(
-            older.contains("its disk with every acknowledged record is not there"),
+            older.contains("its disk with every acknowledged record is missing"),
             "{older}"
         );
         let case = case(vec![
@@ -425,7 +425,7 @@ mod tests {
         for part in [
             "broker 1: does not answer: refused; has every acknowledged record",
             "broker 2: offsets 0 to 41, the last of leader epoch 3; will lead",
-            "also if broker 1 comes back",
+            "even if broker 1 comes back",
         ] {
             assert!(told.contains(part), "{told}");
         }

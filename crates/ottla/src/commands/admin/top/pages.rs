@@ -55,7 +55,7 @@ pub(super) fn topics(known: &Snapshot) -> Table {
             .topics
             .last
             .as_ref()
-            .map_or("", |_| "No topics: `ottla topics create NAME` makes one."),
+            .map_or("", |_| "No topics: create one with `ottla topics create NAME`."),
     }
 }
 

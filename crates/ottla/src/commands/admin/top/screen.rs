@@ -83,7 +83,7 @@ fn color(level: HealthLevel) -> Color {
 /// The health summary. A stale "healthy" status is never shown.
 fn headline(known: &Snapshot) -> Line<'static> {
     match (&known.disconnected, &known.health.error, &known.health.last) {
-        (Some(_), ..) => line("No broker answers; trying again. The data below is old.").red(),
+        (Some(_), ..) => line("No broker responds; retrying. The data below is stale.").red(),
         (None, Some(error), _) => line(&format!("Health is not known: {error}.")).yellow(),
         (None, None, Some(health)) => line(&health.summary).fg(color(health.level())),
         (None, None, None) => line("Loading…"),

@@ -182,7 +182,7 @@ fn old_data_stays_and_is_called_old() {
     let lines = screen(&known, "gt");
     assert_eq!(
         lines[1],
-        "No broker answers; trying again. The data below is old."
+        "No broker responds; retrying. The data below is stale."
     );
     assert!(lines[4].starts_with("orders"));
 }

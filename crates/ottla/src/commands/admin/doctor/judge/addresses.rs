@@ -62,7 +62,7 @@ fn address(seen: &Observation, contact: &Contact, source: Source, report: &mut R
         Outcome::Failed(CallError::Mechanism(reason)) => Some(fault(
             Check::Login,
             reason,
-            "Correct the file of --command-config.",
+            "Correct the --command-config file.",
         )),
         Outcome::Failed(error) => return report.skip(format!("the listener at {address}"), error),
         Outcome::Answered(listener, _) => {
@@ -87,7 +87,7 @@ fn address(seen: &Observation, contact: &Contact, source: Source, report: &mut R
             let remark = if is_here { ", which is this machine" } else { "" };
             (
                 format!("broker {id} at {address}"),
-                format!("Broker {id} sends clients to {address}{remark}"),
+                format!("Broker {id} advertises {address}{remark}"),
             )
         }
     };
@@ -225,7 +225,7 @@ fn wrong_security(listener: &DescribeListenerResponse, security: ClientSecurity)
     enabled.iter().all(|name| name != asked).then(|| {
         fault(
             Check::Login,
-            format!("the port takes {}; you asked for {asked}", listed(enabled)),
+            format!("the port accepts {}; you asked for {asked}", listed(enabled)),
             "Change the client's sasl.mechanism, or the broker's sasl.enabled.mechanisms.",
         )
     })
@@ -258,7 +258,7 @@ fn localhost_fallbacks(cluster: &Cluster, report: &mut Report) {
                 check: Check::AdvertisedAddress,
                 subject: format!("listener {name} of broker {id}"),
                 problem: format!(
-                    "Broker {id} listens on every interface but sends clients of {name} to localhost."
+                    "Broker {id} listens on every interface but advertises localhost for listener {name}."
                 ),
                 next_step: format!("Set advertised.listeners={name}://HOST:PORT on broker {id}."),
             });

@@ -35,7 +35,7 @@ pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
                 level: Level::Warning,
                 check: Check::Clock,
                 problem: format!("The clock of {subject} is {apart} {direction} the cluster's."),
-                next_step: "Synchronize the clocks (NTP): timestamps and certificates are judged by them."
+                next_step: "Synchronize the clocks (NTP): record timestamps and certificate validation depend on them."
                     .to_owned(),
                 subject,
             });

@@ -21,7 +21,7 @@ pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
             "no-controller" if lacks_majority => {}
             "no-controller" => report.add(Finding {
                 subject: QUORUM.to_owned(),
-                next_step: "Check that most controllers run and reach each other; their /readyz says what they wait for.".to_owned(),
+                next_step: "Check that a majority of the controllers are up and can reach each other; their /readyz gives the reason.".to_owned(),
                 ..finding(Check::Quorum, problem)
             }),
             "silent-broker" => report.skip(format!("the disks of {}", subject(problem)), "it does not answer at its internal port"),
@@ -120,8 +120,8 @@ fn fenced(cluster: &Cluster, problem: &HealthProblem) -> Finding {
     let general = finding(Check::Broker, problem);
     match problem.broker_id.map(BrokerId) {
         Some(id) if matches!(cluster.diagnoses.get(&id), Some(Ok(_))) => Finding {
-            problem: format!("Broker {id} runs but is fenced: it gets no clients."),
-            next_step: "Its /readyz and its log say what it waits for.".to_owned(),
+            problem: format!("Broker {id} is running but is fenced, so it serves no clients."),
+            next_step: "Check its /readyz and its log for the reason.".to_owned(),
             ..general
         },
         _ => general,

@@ -90,6 +90,6 @@ fn expiring(holder: impl std::fmt::Display, seconds_left: Option<i64>) -> Option
         check: Check::Tls,
         subject: holder.to_string(),
         problem: format!("The certificate of {holder} {when}."),
-        next_step: "Renew the file of ssl.keystore.location; no restart is needed.".to_owned(),
+        next_step: "Renew the certificate in ssl.keystore.location; no restart is needed.".to_owned(),
     })
 }

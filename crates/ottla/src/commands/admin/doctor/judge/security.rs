@@ -19,7 +19,7 @@ pub(super) fn check(cluster: &Cluster, report: &mut Report) {
         check: Check::InternalPort,
         subject: "the cluster".to_owned(),
         problem: format!(
-            "The internal listener of {} requires no certificate. Whoever reaches it can bypass the ACLs.",
+            "The internal listener of {} requires no certificate. Anyone who can connect to it can bypass the ACLs.",
             listed(&open)
         ),
         next_step: "Give brokers and controllers certificates (`ottla certificates --help`), and set their internal listeners \

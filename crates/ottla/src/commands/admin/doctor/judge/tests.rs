@@ -111,7 +111,7 @@ fn advertised(cluster: &mut Cluster, id: i32) -> &mut Contact {
 fn an_open_internal_port_beside_an_authorizer_is_reported() {
     let found = problems(|cluster| diagnosis(cluster, 2).internal_port_bypasses_acls = true);
     let expected =
-        "The internal listener of broker 2 requires no certificate. Whoever reaches it can bypass the ACLs.";
+        "The internal listener of broker 2 requires no certificate. Anyone who can connect to it can bypass the ACLs.";
     assert_eq!(found, [expected]);
 }
 
@@ -162,9 +162,9 @@ fn advertised_addresses_must_lead_to_their_brokers() {
     assert_eq!(
         found,
         [
-            "Broker 2 sends clients to b2:9092: cluster theirs answers there, not ours.",
+            "Broker 2 advertises b2:9092: cluster theirs answers there, not ours.",
             "Broker 3 has no listener CLIENTS: clients of that listener cannot reach its partitions.",
-            "Broker 1 listens on every interface but sends clients of CLIENTS to localhost.",
+            "Broker 1 listens on every interface but advertises localhost for listener CLIENTS.",
         ]
     );
 }
@@ -223,7 +223,7 @@ fn a_fenced_broker_is_one_problem() {
     };
     assert_eq!(
         problems(fence),
-        ["Broker 3 runs but is fenced: it gets no clients."]
+        ["Broker 3 is running but is fenced, so it serves no clients."]
     );
     let down = problems(|cluster| {
         fence(cluster);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker::config::{ConnectionLimits, HostPort};
 use broker::http::{self, Readiness};
-use broker::listener::{self, Audience, ConnectionGate, Http2Windows, Services, Tls};
+use broker::listener::{self, PeerPolicy, ConnectionGate, Http2Windows, Services, Tls};
 use protocol::BrokerId;
 use protocol::grpc::v1::node_server::{Node, NodeServer};
 use protocol::grpc::v1::{NodeProcess, ProbeReply, ProbeRequest};
@@ -37,7 +37,7 @@ pub(super) async fn listen_for_brokers(
     let routes = Routes::new(NodeServer::from_arc(Arc::clone(&callers)));
     let services = Services {
         tls: Tls::of_nodes(tls),
-        audience: Audience::of_nodes(tls),
+        audience: PeerPolicy::of_nodes(tls),
         web: http::router(http::recorder().handle(), Arc::new(not_ready), routes),
         windows: Http2Windows::NODES,
         kafka: None,

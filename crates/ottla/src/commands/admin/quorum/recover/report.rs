@@ -38,7 +38,7 @@ pub(super) fn nodes(survey: &Survey, plan: Option<&RecoveryPlan>) -> String {
         .filter(|id| logs.iter().all(|log| log.id != *id))
     {
         lines.push(match survey.running.get(&id) {
-            Some(_) => format!("controller {id}: runs, and does not serve its metadata"),
+            Some(_) => format!("controller {id}: is running but does not serve its metadata"),
             None => format!("controller {id}: does not answer, or has no metadata log"),
         });
     }
@@ -77,8 +77,8 @@ pub(super) fn consequences(own: BrokerId, survey: &Survey, plan: &RecoveryPlan) 
     lines.extend(silent_brokers(survey));
     if !plan.excluded.is_empty() {
         lines.push(format!(
-            "Not included is metadata that was applied by {}. Such a broker rejects the new quorum and stays not ready; its log \
-             says how to go on.",
+            "The new quorum lacks metadata that was applied by {}. Such a broker rejects the new quorum and stays not ready; its log \
+             says what to do next.",
             brokers(plan.excluded.iter())
         ));
     }
