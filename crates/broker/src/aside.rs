@@ -9,14 +9,14 @@ use protocol::PartitionIndex;
 use storage::{AsideLog, LogManager};
 use tokio_util::sync::CancellationToken;
 
-use crate::http::{PassingSeries, label_value};
+use crate::http::{TransientSeries, label_value};
 use crate::metric_names;
 
 /// How often the series are refreshed.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Refreshes `shown` with the current stray replicas until `stop` is cancelled.
-pub(crate) async fn show(logs: Arc<LogManager>, shown: PassingSeries, stop: CancellationToken) {
+pub(crate) async fn show(logs: Arc<LogManager>, shown: TransientSeries, stop: CancellationToken) {
     let mut clock = tokio::time::interval(INTERVAL);
     loop {
         tokio::select! {

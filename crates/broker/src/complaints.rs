@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::time::Instant;
 
 /// The minimum interval between log lines, in milliseconds.
-const COMPLAIN_EVERY_MS: u64 = 10_000;
+const LOG_INTERVAL_MS: u64 = 10_000;
 
 /// Allows one log line per interval and counts the suppressed ones. Clones share the count.
 #[derive(Clone, Debug)]
-pub(crate) struct Complaints(Arc<Ledger>);
+pub(crate) struct LogRateLimiter(Arc<LimiterState>);
 
 #[derive(Debug)]
-struct Ledger {
+struct LimiterState {
     began: Instant,
     next_ms: AtomicU64,
     swallowed: AtomicU64,
@@ -22,12 +22,12 @@ struct Ledger {
 
 /// Permission to log one line. It displays as a suffix with the number of suppressed lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Turn {
+pub(crate) struct LogPermit {
     /// Lines that were not written since the last one that was.
     pub(crate) swallowed: u64,
 }
 
-impl fmt::Display for Turn {
+impl fmt::Display for LogPermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.swallowed {
             0 => Ok(()),
@@ -36,10 +36,10 @@ impl fmt::Display for Turn {
     }
 }
 
-impl Complaints {
+impl LogRateLimiter {
     /// Creates a limiter that allows the first line immediately.
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Ledger {
+        Self(Arc::new(LimiterState {
             began: Instant::now(),
             next_ms: AtomicU64::new(0),
             swallowed: AtomicU64::new(0),
@@ -47,7 +47,7 @@ impl Complaints {
     }
 
     /// Returns a permit if a line may be logged now. Otherwise counts the line as suppressed.
-    pub(crate) fn may_log(&self) -> Option<Turn> {
+    pub(crate) fn may_log(&self) -> Option<LogPermit> {
         let ledger = &self.0;
         let now = ledger.began.elapsed().as_millis() as u64;
         let next = ledger.next_ms.load(Ordering::Relaxed);
@@ -56,14 +56,14 @@ impl Complaints {
                 .next_ms
                 .compare_exchange(
                     next,
-                    now + COMPLAIN_EVERY_MS,
+                    now + LOG_INTERVAL_MS,
                     Ordering::Relaxed,
                     Ordering::Relaxed,
                 )
                 .is_ok();
         if mine {
             let swallowed = ledger.swallowed.swap(0, Ordering::Relaxed);
-            Some(Turn { swallowed })
+            Some(LogPermit { swallowed })
         } else {
             ledger.swallowed.fetch_add(1, Ordering::Relaxed);
             None
@@ -79,11 +79,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn one_line_in_a_while_tells_of_the_others() {
-        let complaints = Complaints::new();
-        assert_eq!(complaints.may_log(), Some(Turn { swallowed: 0 }));
+        let complaints = LogRateLimiter::new();
+        assert_eq!(complaints.may_log(), Some(LogPermit { swallowed: 0 }));
         assert_eq!(complaints.clone().may_log(), None);
         assert_eq!(complaints.may_log(), None);
-        tokio::time::advance(Duration::from_millis(COMPLAIN_EVERY_MS)).await;
+        tokio::time::advance(Duration::from_millis(LOG_INTERVAL_MS)).await;
         let turn = complaints.may_log().expect("it has been a while");
         assert!(turn.to_string().contains("2 more"), "{turn}");
     }

@@ -18,7 +18,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use crate::context::BrokerContext;
-use crate::http::{PassingSeries, label_value};
+use crate::http::{TransientSeries, label_value};
 use crate::metric_names;
 use crate::service::{Leaders, Reach};
 use coordinator::group::{GROUP_STATES, GroupLag, GroupShard};
@@ -37,7 +37,7 @@ type Place = (Arc<str>, i32);
 type Position = (Place, Option<i64>);
 
 /// Measures until `stop`, and keeps `shown` to what was found.
-pub(crate) async fn measure(broker: Arc<BrokerContext>, shown: PassingSeries, stop: CancellationToken) {
+pub(crate) async fn measure(broker: Arc<BrokerContext>, shown: TransientSeries, stop: CancellationToken) {
     let mut clock = tokio::time::interval(INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut ends, mut unread) = (Ends::default(), FirstUnread::default());

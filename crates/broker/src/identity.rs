@@ -20,7 +20,7 @@ pub struct NodeIdentity {
 
 /// Why a peer's handshake was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NotWelcome {
+pub enum HandshakeError {
     /// The greeting does not fit.
     #[error(transparent)]
     Mismatch(#[from] HelloMismatch),
@@ -29,11 +29,11 @@ pub enum NotWelcome {
     Impostor(#[from] Impostor),
 }
 
-impl From<NotWelcome> for Status {
-    fn from(why: NotWelcome) -> Self {
+impl From<HandshakeError> for Status {
+    fn from(why: HandshakeError) -> Self {
         match why {
-            NotWelcome::Mismatch(mismatch) => mismatch.into(),
-            NotWelcome::Impostor(impostor) => impostor.into(),
+            HandshakeError::Mismatch(mismatch) => mismatch.into(),
+            HandshakeError::Impostor(impostor) => impostor.into(),
         }
     }
 }
@@ -93,7 +93,7 @@ impl NodeIdentity {
 
     /// Checks a peer's greeting. A peer, or a node, that does not know its cluster yet fits any.
     /// Where the peer has shown a node's certificate, the greeting must be that node's.
-    pub fn check(&self, hello: &InternalHello) -> Result<(), NotWelcome> {
+    pub fn check(&self, hello: &InternalHello) -> Result<(), HandshakeError> {
         check_caller(BrokerId(hello.node_id))?;
         Ok(self.local().check(hello)?)
     }
@@ -127,7 +127,7 @@ mod tests {
         assert_eq!(me.hello(None).cluster_id, "a");
         assert!(matches!(
             me.check(&stranger.hello(None)),
-            Err(NotWelcome::Mismatch(HelloMismatch::Cluster { .. }))
+            Err(HandshakeError::Mismatch(HelloMismatch::Cluster { .. }))
         ));
     }
 }

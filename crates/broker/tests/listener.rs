@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker::config::{ConnectionLimits, HostPort};
 use broker::http::{Readiness, recorder, router};
 use broker::listener::{
-    Audience, ConnectionGate, Http2Windows, KafkaService, Peer, Services, SniffedStream, Tls, bind, serve,
+    PeerPolicy, ConnectionGate, Http2Windows, KafkaService, Peer, Services, SniffedStream, Tls, bind, serve,
 };
 use futures::future::BoxFuture;
 use protocol::BrokerId;
@@ -69,7 +69,7 @@ impl Port {
         };
         let services = Services {
             tls,
-            audience: if kafka { Audience::Clients } else { Audience::Nodes },
+            audience: if kafka { PeerPolicy::Clients } else { PeerPolicy::Nodes },
             web: router(
                 recorder().handle(),
                 Arc::new(readiness),

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use crate::complaints::Complaints;
+use crate::complaints::LogRateLimiter;
 use crate::context::BrokerContext;
 use crate::kafka::connection::{self, ConnectionInfo};
 use crate::listener::{KafkaService, Peer, SniffedStream};
@@ -21,7 +21,7 @@ pub(super) struct KafkaPort {
     /// Where clients have to log in.
     pub(super) verifier: Option<Arc<Verifier>>,
     /// About clients whose connections have to be closed.
-    pub(super) complaints: Complaints,
+    pub(super) complaints: LogRateLimiter,
     /// False until the broker was ready for the first time. Before, a client is closed as a port that is
     /// not open yet would close it, so that it turns to another broker.
     pub(super) open: watch::Receiver<bool>,

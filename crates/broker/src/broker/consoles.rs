@@ -8,7 +8,7 @@ use tonic::Status;
 use tonic::service::Routes;
 
 use crate::config::{BrokerConfig, ListenerConfig, SecurityProtocol};
-use crate::http::console::{About, Console, ConsoleRights, JsonCalls, Judged, Login, Names};
+use crate::http::console::{About, Console, ConsoleRights, JsonCalls, AuthorizationMode, Login, Names};
 use crate::identity::NodeIdentity;
 
 /// What the consoles of a broker's listeners have in common.
@@ -26,9 +26,9 @@ impl Consoles {
             rights: ConsoleRights {
                 access: config.console.access,
                 judged: if config.authorizer.is_some() {
-                    Judged::ByAcls
+                    AuthorizationMode::ByAcls
                 } else {
-                    Judged::ByNobody
+                    AuthorizationMode::ByNobody
                 },
             },
             names: host_names(config),

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
 use super::directory_runs;
-use crate::controller_client::VoterNotes;
+use crate::controller_client::VoterCache;
 use crate::session::MetadataStore;
 
 /// The interval of [`MetadataStore::checkpoint`].
@@ -27,7 +27,7 @@ pub(super) struct DirectoryMemory {
     paths: Vec<PathBuf>,
     directories: Vec<Remembered>,
     metadata: Arc<MetadataStore>,
-    voters: Arc<VoterNotes>,
+    voters: Arc<VoterCache>,
     epoch: Mutex<Option<BrokerEpoch>>,
 }
 
@@ -54,7 +54,7 @@ impl DirectoryMemory {
         let online: Vec<_> = log_dirs.iter().filter_map(online).collect();
         let metadata = Arc::new(MetadataStore::open(&online));
         let (paths, ids): (Vec<PathBuf>, Vec<DirectoryId>) = online.into_iter().unzip();
-        let voters = Arc::new(VoterNotes::read(&paths));
+        let voters = Arc::new(VoterCache::read(&paths));
         let runs = directory_runs::leave(&paths, incarnation)
             .inspect_err(|error| warn!(%error, "a log directory from a backup may not be known as one"));
         let runs = runs.map_or_else(
@@ -116,7 +116,7 @@ impl DirectoryMemory {
     }
 
     /// Who votes on the metadata.
-    pub(super) fn voters(&self) -> &Arc<VoterNotes> {
+    pub(super) fn voters(&self) -> &Arc<VoterCache> {
         &self.voters
     }
 

@@ -18,7 +18,7 @@ use crate::http::{self, Readiness};
 use crate::identity::NodeIdentity;
 use crate::internal_server::NodeService;
 use crate::listener::{
-    self, Audience, ConnectionGate, Http2Windows, KafkaService, Peer, Services, SniffedStream, Tls,
+    self, PeerPolicy, ConnectionGate, Http2Windows, KafkaService, Peer, Services, SniffedStream, Tls,
 };
 use crate::login;
 
@@ -62,7 +62,7 @@ impl EarlyPorts {
         } else {
             web
         };
-        self.serve(port, tls, Audience::Clients, web)
+        self.serve(port, tls, PeerPolicy::Clients, web)
     }
 
     /// Serves the internal port for now: pages, and who this node is. Gives the port back.
@@ -70,7 +70,7 @@ impl EarlyPorts {
         &self,
         port: TcpListener,
         tls: Tls,
-        audience: Audience,
+        audience: PeerPolicy,
     ) -> std::io::Result<TcpListener> {
         let nobody = ControllerLocator::new(Arc::clone(&self.identity), Vec::new());
         let node = NodeService::server(Arc::clone(&self.identity), nobody, None);
@@ -90,7 +90,7 @@ impl EarlyPorts {
         &self,
         port: TcpListener,
         tls: Tls,
-        audience: Audience,
+        audience: PeerPolicy,
         web: Router,
     ) -> std::io::Result<TcpListener> {
         let socket = port.into_std()?;
@@ -100,7 +100,7 @@ impl EarlyPorts {
             audience,
             web,
             windows: Http2Windows::CLIENTS,
-            kafka: Some(Arc::new(NotYet)),
+            kafka: Some(Arc::new(ClosedKafkaPort)),
         };
         let gate = ConnectionGate::new(ConnectionLimits::default());
         tokio::spawn(listener::serve(second, services, gate, self.stop.clone()));
@@ -109,9 +109,9 @@ impl EarlyPorts {
 }
 
 /// Closes Kafka's connections, as a port that is not open yet would.
-struct NotYet;
+struct ClosedKafkaPort;
 
-impl KafkaService for NotYet {
+impl KafkaService for ClosedKafkaPort {
     fn serve(&self, _: SniffedStream, _: Peer, _: CancellationToken) -> BoxFuture<'static, ()> {
         futures::future::ready(()).boxed()
     }
@@ -151,7 +151,7 @@ mod tests {
         let any = HostPort::new("127.0.0.1", 0);
         let port = || listener::bind(&any);
         let internal = early
-            .serve_internal(port().await.unwrap(), Tls::Never, Audience::Nodes)
+            .serve_internal(port().await.unwrap(), Tls::Never, PeerPolicy::Nodes)
             .unwrap();
         let client = early
             .serve_client(port().await.unwrap(), Tls::Never, Router::new(), true)

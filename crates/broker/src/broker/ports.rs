@@ -15,7 +15,7 @@ use super::consoles::{self, Consoles};
 use super::early::EarlyPorts;
 use crate::advertised_host;
 use crate::config::{BrokerConfig, HostPort, ListenerConfig};
-use crate::listener::{self, Audience, Tls};
+use crate::listener::{self, PeerPolicy, Tls};
 
 /// A port that is bound and not served yet.
 pub(super) struct BoundPort {
@@ -28,7 +28,7 @@ pub(super) struct BoundPort {
 pub(super) struct BoundPorts {
     pub(super) internal: BoundPort,
     /// Whom the internal port serves.
-    pub(super) audience: Audience,
+    pub(super) audience: PeerPolicy,
     /// By the names of their listeners.
     pub(super) clients: Vec<(String, BoundPort)>,
 }
@@ -44,8 +44,8 @@ impl BoundPort {
 impl BoundPorts {
     pub(super) async fn bind(config: &BrokerConfig) -> Result<Self, StartError> {
         let internal = BoundPort::bind(&config.internal_listen, Tls::of_nodes(&config.node_tls)).await?;
-        let audience = Audience::of_nodes(&config.node_tls);
-        if audience != Audience::Members {
+        let audience = PeerPolicy::of_nodes(&config.node_tls);
+        if audience != PeerPolicy::Members {
             warn_of_exposure(&internal.address);
         }
         let mut clients = Vec::new();

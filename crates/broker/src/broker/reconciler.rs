@@ -18,7 +18,7 @@ use tracing::error;
 use transport::Dialer;
 
 use super::directory_memory::DirectoryMemory;
-use super::recovered::FailedOnce;
+use super::recovered::FailedReplicas;
 use crate::clock::{self, ClusterClock};
 use crate::identity::NodeIdentity;
 use crate::session::ImageConsumer;
@@ -32,7 +32,7 @@ pub(super) struct Reconciler {
     pub(super) logs: Arc<LogManager>,
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) clock: ClusterClock,
-    pub(super) failed_once: FailedOnce,
+    pub(super) failed_once: FailedReplicas,
     /// Whether the log directories carry the cluster's id.
     pub(super) directories_named: AtomicBool,
     /// What they remember of what the controllers said.

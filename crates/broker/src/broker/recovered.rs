@@ -34,9 +34,9 @@ pub(super) fn bring_back(logs: &LogManager, replicas: &Arc<ReplicaManager>) {
 /// controller has removed them from leadership, and a partition with no other eligible replica stays leaderless until
 /// that report.
 #[derive(Debug, Default)]
-pub(super) struct FailedOnce(Mutex<BTreeSet<TopicPartition>>);
+pub(super) struct FailedReplicas(Mutex<BTreeSet<TopicPartition>>);
 
-impl FailedOnce {
+impl FailedReplicas {
     /// The replicas that failed once, are not among those that are `failing`, and that nobody leads, as far as
     /// `is_leaderless` tells. They are named again and again until somebody does: the controller may have
     /// changed, or not have heard of the failure before it hears of its end.
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn who_is_back_is_named_until_somebody_leads() {
         let [one, other] = [0, 1].map(|index| TopicPartition::new(TopicId::default(), PartitionIndex(index)));
-        let failed = FailedOnce::default();
+        let failed = FailedReplicas::default();
         assert_eq!(failed.recovered(&[one, other], |_| true), []);
         assert_eq!(failed.recovered(&[other], |_| true), [one]);
         assert_eq!(failed.recovered(&[other], |_| true), [one], "told again");

@@ -19,7 +19,7 @@ use super::readiness::{InitialSync, readiness};
 use super::start::Base;
 use super::{Ports, StartError, public_services};
 use crate::applied_metadata::AppliedMetadataService;
-use crate::complaints::Complaints;
+use crate::complaints::LogRateLimiter;
 use crate::config::ConnectionLimits;
 use crate::context::BrokerContext;
 use crate::grpc_admin::AdminService;
@@ -27,7 +27,7 @@ use crate::grpc_records::RecordsService;
 use crate::http::{self, MetricNamesPolicy, MetricsPage};
 use crate::identity::NodeIdentity;
 use crate::internal_server::NodeService;
-use crate::listener::{self, Audience, ConnectionGate, Http2Windows, Services, Tls, keep_certificate};
+use crate::listener::{self, PeerPolicy, ConnectionGate, Http2Windows, Services, Tls, keep_certificate};
 use crate::login::{self, StaleGuard, Verifier};
 use crate::peers::{self, RelayService};
 use crate::service::{Caller, INTERNAL_PORT, Service};
@@ -88,7 +88,7 @@ impl Serving {
     fn serve_internal(
         &self,
         port: BoundPort,
-        audience: Audience,
+        audience: PeerPolicy,
         base: &Base,
         leaders: LeaderService,
     ) -> JoinHandle<()> {
@@ -165,7 +165,7 @@ impl Serving {
                 listener: Arc::from(name.as_str()),
                 context: Arc::clone(context),
                 verifier: verifier.clone(),
-                complaints: Complaints::new(),
+                complaints: LogRateLimiter::new(),
                 open: self.open.clone(),
             };
             if let Tls::Always(tls) = &port.tls {
@@ -174,7 +174,7 @@ impl Serving {
             }
             let services = Services {
                 tls: port.tls,
-                audience: Audience::Clients,
+                audience: PeerPolicy::Clients,
                 web: match verifier {
                     Some(verifier) => login::authenticated(web, verifier),
                     None => web,

@@ -19,7 +19,7 @@ use super::early::EarlyPorts;
 use super::ports::BoundPorts;
 use super::readiness::{InitialSync, follow_initial_sync};
 use super::reconciler::Reconciler;
-use super::recovered::FailedOnce;
+use super::recovered::FailedReplicas;
 use super::replicas::Replicas;
 use super::serving::Serving;
 use crate::aside;
@@ -37,7 +37,7 @@ use crate::diagnosis::{self, Diagnostics};
 use crate::figures::Figures;
 use crate::group_lag::{self, LagHistory};
 use crate::hanging_transactions;
-use crate::http::{self, MetricsPage, PassingSeries};
+use crate::http::{self, MetricsPage, TransientSeries};
 use crate::identity::NodeIdentity;
 use crate::listener::BindError;
 use crate::metric_names;
@@ -212,7 +212,7 @@ impl Base {
             logs: Arc::clone(&disks.logs),
             replicas: Arc::clone(&replicas.manager),
             clock: self.clock.clone(),
-            failed_once: FailedOnce::default(),
+            failed_once: FailedReplicas::default(),
             directories_named: AtomicBool::new(false),
             memory: Arc::clone(&disks.memory),
         };
@@ -323,7 +323,7 @@ impl Base {
 
     /// Keeps the metrics that nobody counts as it happens; what comes out is the page that shows all of them.
     fn measure(&self, context: &Arc<BrokerContext>, metrics: PrometheusHandle) -> MetricsPage {
-        let (lags, lying_aside) = (PassingSeries::default(), PassingSeries::default());
+        let (lags, lying_aside) = (TransientSeries::default(), TransientSeries::default());
         let (broker, stop) = (|| Arc::clone(context), || self.stop.child_token());
         tokio::spawn(http::keep_up(metrics.clone(), stop()));
         tokio::spawn(context.memory.clone().measure(stop()));

@@ -25,12 +25,12 @@ const LEAP_MS: i64 = 60_000;
 pub(super) struct Agreement {
     /// This machine's clock when the broker started, at the moment 0.
     started_ms: i64,
-    heard: Option<Heard>,
+    heard: Option<ClusterTimeSample>,
 }
 
 /// A cluster time reported by the controller.
 #[derive(Clone, Copy, Debug)]
-struct Heard {
+struct ClusterTimeSample {
     /// What it said.
     told_ms: i64,
     /// What is believed of it: no leap.
@@ -61,7 +61,7 @@ impl Agreement {
             }
             Some(_) | None => cluster_ms,
         };
-        self.heard = Some(Heard {
+        self.heard = Some(ClusterTimeSample {
             told_ms: cluster_ms,
             believed_ms,
             at: moment,

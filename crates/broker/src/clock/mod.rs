@@ -20,9 +20,9 @@ use agreement::Agreement;
 /// Clocks that are set by NTP differ by far less.
 const NOTABLE_MS: i64 = 5_000;
 /// How long the cluster time may stay unknown before a warning is logged.
-const PATIENCE: Duration = Duration::from_secs(60);
+const UNKNOWN_TIME_TIMEOUT: Duration = Duration::from_secs(60);
 /// The minimum interval between warnings.
-const SAY_EVERY: Duration = Duration::from_secs(600);
+const WARN_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The local clock together with the cluster time. Clones share the state.
 #[derive(Clone, Debug)]
@@ -72,7 +72,7 @@ impl ClusterClock {
         let known = cluster_ms.zip(believed_ms);
         metrics::gauge!(metric_names::DELETION_CLOCK_KNOWN).set(f64::from(u8::from(known.is_some())));
         let Some((cluster_ms, believed_ms)) = known else {
-            if self.0.started.elapsed() >= PATIENCE && self.may_log() {
+            if self.0.started.elapsed() >= UNKNOWN_TIME_TIMEOUT && self.may_log() {
                 warn!(
                     "the controller does not know the cluster's time: fewer than half of the registered brokers \
                      tell it theirs, or it is of an earlier release. Until it does, this broker deletes nothing by \
@@ -115,7 +115,7 @@ impl ClusterClock {
     /// Whether a person may be told now: not again and again.
     fn may_log(&self) -> bool {
         let mut state = self.0.state.lock();
-        let may = state.said.is_none_or(|said| said.elapsed() >= SAY_EVERY);
+        let may = state.said.is_none_or(|said| said.elapsed() >= WARN_INTERVAL);
         if may {
             state.said = Some(Instant::now());
         }

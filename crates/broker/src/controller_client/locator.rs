@@ -21,7 +21,7 @@ use tonic::transport::Channel;
 use tracing::{debug, warn};
 use transport::Dialer;
 
-use super::voter_notes::{VoterAddress, VoterNotes};
+use super::voter_notes::{VoterAddress, VoterCache};
 use crate::config::ControllerVoter;
 use crate::identity::NodeIdentity;
 
@@ -70,7 +70,7 @@ pub enum LocateError {
         /// Voters that were asked.
         voters: usize,
         /// What one of them said that refuses this node, while the others may still take it.
-        refused: Option<Refusal>,
+        refused: Option<VoterRejection>,
     },
     /// A majority of the voters refuses this node, so no quorum can take it.
     #[error("most controllers refuse this node; controller {voter}: {reason}")]
@@ -85,7 +85,7 @@ pub enum LocateError {
 /// A rejection by one voter.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("controller {voter} refuses this node: {reason}")]
-pub struct Refusal {
+pub struct VoterRejection {
     /// The voter, and where it was asked.
     pub voter: String,
     /// Its sentence.
@@ -103,7 +103,7 @@ struct Inner {
     identity: Arc<NodeIdentity>,
     /// `controller.quorum.voters`.
     configured: Vec<VoterAddress>,
-    notes: Arc<VoterNotes>,
+    notes: Arc<VoterCache>,
     known: Mutex<Known>,
 }
 
@@ -144,7 +144,7 @@ impl ControllerLocator {
     pub fn with_notes(
         identity: Arc<NodeIdentity>,
         voters: Vec<ControllerVoter>,
-        notes: Arc<VoterNotes>,
+        notes: Arc<VoterCache>,
     ) -> Self {
         let configured = voters.iter().map(|voter| VoterAddress {
             id: voter.id,
@@ -294,7 +294,7 @@ impl ControllerLocator {
                         }
                     }
                 }
-                Err(status) if status.code() == Code::FailedPrecondition => refusals.push(Refusal {
+                Err(status) if status.code() == Code::FailedPrecondition => refusals.push(VoterRejection {
                     voter: format!("{}@{}", voter.id, voter.address),
                     reason: status.message().to_owned(),
                 }),
@@ -318,7 +318,7 @@ impl ControllerLocator {
     }
 
     /// Tells a person that a voter refuses, now and then.
-    fn complain(&self, refusal: &Refusal) {
+    fn complain(&self, refusal: &VoterRejection) {
         let mut known = self.inner.known.lock();
         if known.complain_at.is_none_or(|at| at <= Instant::now()) {
             known.complain_at = Some(Instant::now() + COMPLAIN_EVERY);
@@ -351,11 +351,11 @@ impl ControllerLocator {
 }
 
 /// What it means that no active controller was found.
-fn verdict(answered: usize, voters: usize, mut refusals: Vec<Refusal>) -> LocateError {
+fn verdict(answered: usize, voters: usize, mut refusals: Vec<VoterRejection>) -> LocateError {
     let is_majority = refusals.len() > voters / 2;
     let refused = (!refusals.is_empty()).then(|| refusals.swap_remove(0));
     match refused {
-        Some(Refusal { voter, reason }) if is_majority => LocateError::Refused { voter, reason },
+        Some(VoterRejection { voter, reason }) if is_majority => LocateError::Refused { voter, reason },
         refused => LocateError::NoneActive {
             answered,
             voters,
@@ -392,7 +392,7 @@ mod tests {
     #[test]
     fn only_a_majority_refuses_for_good() {
         let refusals = |count: usize| {
-            let refusal = Refusal {
+            let refusal = VoterRejection {
                 voter: "102@h:1".to_owned(),
                 reason: "another cluster".to_owned(),
             };

@@ -34,8 +34,8 @@ use tracing::debug;
 
 pub(crate) use barrier::MetadataUnconfirmed;
 pub use error::ControllerError;
-pub use locator::{ActiveController, ControllerLocator, LocateError, Refusal};
-pub use voter_notes::{VoterAddress, VoterNotes};
+pub use locator::{ActiveController, ControllerLocator, LocateError, VoterRejection};
+pub use voter_notes::{VoterAddress, VoterCache};
 
 use crate::session::ImageStore;
 

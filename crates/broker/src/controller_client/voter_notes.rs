@@ -41,14 +41,14 @@ impl VoterAddress {
 
 /// The `quorum-voters` files of all log directories.
 #[derive(Debug, Default)]
-pub struct VoterNotes {
+pub struct VoterCache {
     files: Vec<PathBuf>,
     noted: Mutex<Vec<VoterAddress>>,
     /// Writers take turns.
     writing: Mutex<()>,
 }
 
-impl VoterNotes {
+impl VoterCache {
     /// Reads what the directories remember: the first that remembers anything is believed. Blocking.
     pub fn read(directories: &[PathBuf]) -> Self {
         let files: Vec<PathBuf> = directories.iter().map(|directory| directory.join(FILE)).collect();
@@ -119,7 +119,7 @@ mod tests {
     fn what_was_told_last_is_there_after_a_restart() {
         let dirs = [(); 2].map(|()| tempfile::tempdir().expect("temp dir"));
         let paths = dirs.each_ref().map(|dir| dir.path().to_owned());
-        let notes = VoterNotes::read(&paths);
+        let notes = VoterCache::read(&paths);
         assert_eq!(notes.latest(), []);
         let told = |node_id, address: &str| QuorumVoter {
             node_id,
@@ -130,14 +130,14 @@ mod tests {
         assert_eq!(voters.len(), 2, "one is nowhere to be found");
         assert!(notes.take_on(voters.clone()) && !notes.take_on(voters.clone()));
         notes.write();
-        assert_eq!(VoterNotes::read(&paths).latest(), voters);
+        assert_eq!(VoterCache::read(&paths).latest(), voters);
 
         std::fs::write(paths[0].join(FILE), "version=2\nwhat").expect("written");
         assert_eq!(
-            VoterNotes::read(&paths).latest(),
+            VoterCache::read(&paths).latest(),
             voters,
             "the other directory knows"
         );
-        assert_eq!(VoterNotes::read(&paths[..1]).latest(), []);
+        assert_eq!(VoterCache::read(&paths[..1]).latest(), []);
     }
 }

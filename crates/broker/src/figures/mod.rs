@@ -22,15 +22,15 @@ pub(crate) use shared::Shared;
 pub(crate) struct Figures {
     rates: Mutex<Rates<TopicName>>,
     /// Statistics of the partitions that this broker leads.
-    pub(crate) here: Shared<KnownFigures>,
+    pub(crate) here: Shared<TopicStatsByName>,
     /// Statistics of the whole cluster.
-    pub(crate) everywhere: Shared<KnownFigures>,
+    pub(crate) everywhere: Shared<TopicStatsByName>,
     pub(crate) health: Shared<Result<DescribeHealthResponse, tonic::Status>>,
 }
 
 /// Topic statistics by topic name.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KnownFigures {
+pub(crate) struct TopicStatsByName {
     pub(crate) topics: HashMap<String, TopicFigures>,
     /// Brokers that did not report their statistics, with the reason.
     pub(crate) unavailable: Vec<String>,
@@ -38,7 +38,7 @@ pub(crate) struct KnownFigures {
 
 impl Figures {
     /// Computes the statistics of the partitions that this broker leads.
-    pub(crate) fn measure(&self, led: &[Arc<Partition>]) -> KnownFigures {
+    pub(crate) fn measure(&self, led: &[Arc<Partition>]) -> TopicStatsByName {
         let mut sums: HashMap<TopicName, (u64, TrafficCounts)> = HashMap::new();
         for partition in led {
             let (bytes, counts) = sums.entry(partition.topic().clone()).or_default();
@@ -58,14 +58,14 @@ impl Figures {
             };
             (topic.to_string(), figures)
         });
-        KnownFigures {
+        TopicStatsByName {
             topics: topics.collect(),
             unavailable: Vec::new(),
         }
     }
 }
 
-impl KnownFigures {
+impl TopicStatsByName {
     /// Adds another broker's statistics for `topic`.
     pub(crate) fn add(&mut self, topic: String, more: &TopicFigures) {
         let sum = |one: Option<f64>, other: Option<f64>| match (one, other) {

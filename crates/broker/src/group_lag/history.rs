@@ -38,14 +38,14 @@ pub(super) struct Measured {
 
 /// The lag samples of the last hour. Clones share the state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LagHistory(Arc<Mutex<BTreeMap<String, Course>>>);
+pub(crate) struct LagHistory(Arc<Mutex<BTreeMap<String, GroupHistory>>>);
 
 /// The lag history of one group.
 #[derive(Debug, Default)]
-struct Course {
+struct GroupHistory {
     /// The last one is the newest, and replaced until it is [`APART`] from the one before.
     samples: VecDeque<Sample>,
-    places: BTreeMap<Place, Standing>,
+    places: BTreeMap<Place, PartitionProgress>,
     /// The last measurement at which the group was [`KEEPING_UP`].
     kept_up_at: Option<Instant>,
 }
@@ -61,7 +61,7 @@ struct Sample {
 
 /// A group's progress on one partition.
 #[derive(Clone, Copy, Debug)]
-struct Standing {
+struct PartitionProgress {
     committed: Option<i64>,
     /// Since when it is that.
     since: Instant,
@@ -115,7 +115,7 @@ impl LagHistory {
     }
 }
 
-impl Course {
+impl GroupHistory {
     fn take(&mut self, now: Instant, now_ms: i64, places: Vec<(Place, Option<i64>, Lag)>) {
         let mut before = std::mem::take(&mut self.places);
         for (place, committed, lag) in places {
@@ -124,7 +124,7 @@ impl Course {
             let waiting_since = known.and_then(|known| known.waiting_since).unwrap_or(now);
             self.places.insert(
                 place,
-                Standing {
+                PartitionProgress {
                     committed,
                     since,
                     waiting_since: (lag.unread > 0).then_some(waiting_since),
@@ -171,7 +171,7 @@ impl Course {
         let Some(last) = self.samples.back() else {
             return LagTrend::TrendUnknown;
         };
-        let is_stuck = |place: &Standing| place.waiting_since.is_some_and(|since| last.at - since >= STUCK);
+        let is_stuck = |place: &PartitionProgress| place.waiting_since.is_some_and(|since| last.at - since >= STUCK);
         if self.places.values().any(is_stuck) {
             return LagTrend::Stuck;
         }

@@ -12,7 +12,7 @@ use protocol::{
 };
 use security::acl::Operation;
 
-use crate::figures::KnownFigures;
+use crate::figures::TopicStatsByName;
 use crate::service::{Reach, View};
 
 pub(super) fn cluster(image: &ClusterImage, quorum: DescribeQuorumReply) -> DescribeClusterResponse {
@@ -118,7 +118,7 @@ pub(super) fn topics(view: &View, include_internal: bool) -> ListTopicsResponse 
 
 /// Adds what is known of each topic. Who asks for what is `Here` gets the topics that this broker leads something of, and
 /// adds them up.
-pub(super) fn add_figures(listed: &mut ListTopicsResponse, known: &KnownFigures, reach: Reach) {
+pub(super) fn add_figures(listed: &mut ListTopicsResponse, known: &TopicStatsByName, reach: Reach) {
     for topic in &mut listed.topics {
         topic.figures = known.topics.get(&topic.name).copied();
         if reach == Reach::Cluster {

@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 pub use console::{ConsoleAccess, ConsoleSettings};
 pub(crate) use prometheus::label_value;
-pub use prometheus::{Collector, MetricsPage, PassingSeries, keep_up, recorder};
+pub use prometheus::{Collector, MetricsPage, TransientSeries, keep_up, recorder};
 
 /// The media type of Prometheus' text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";

@@ -42,7 +42,7 @@ pub trait Collector: std::fmt::Debug + Send + Sync + 'static {
 /// Transient series in Prometheus' text format. They bypass the recorder, which never forgets a series. Clones share
 /// the state.
 #[derive(Clone, Debug, Default)]
-pub struct PassingSeries(Arc<RwLock<Arc<str>>>);
+pub struct TransientSeries(Arc<RwLock<Arc<str>>>);
 
 impl From<PrometheusHandle> for MetricsPage {
     fn from(recorder: PrometheusHandle) -> Self {
@@ -80,7 +80,7 @@ impl MetricsPage {
     }
 }
 
-impl PassingSeries {
+impl TransientSeries {
     /// Shows whole families instead of those before; the last line is ended.
     pub fn show(&self, families: &str) {
         *self.0.write() = Arc::from(families);
@@ -92,7 +92,7 @@ impl PassingSeries {
     }
 }
 
-impl Collector for PassingSeries {
+impl Collector for TransientSeries {
     fn collect(&self) -> String {
         self.text().to_string()
     }
@@ -126,7 +126,7 @@ mod tests {
     fn series_come_and_go_behind_what_is_recorded() {
         let recorder = recorder();
         metrics::with_local_recorder(&recorder, || metrics::counter!("recorded_total").increment(3));
-        let passing = PassingSeries::default();
+        let passing = TransientSeries::default();
         let page = MetricsPage::from(recorder.handle()).with(passing.clone());
         let recorded = page.render(true);
         assert!(recorded.contains("recorded_total 3"), "{recorded}");

@@ -30,7 +30,7 @@ use super::{
 };
 use crate::client_memory::Held;
 use crate::client_quotas::{ClientQuotas, Used};
-use crate::complaints::Complaints;
+use crate::complaints::LogRateLimiter;
 use crate::context::BrokerContext;
 use crate::listener::SniffedStream;
 use crate::login::{StaleGuard, StaleMetadata, Verifier};
@@ -56,7 +56,7 @@ pub(crate) struct ConnectionInfo {
     /// Where clients have to log in: who checks what they say.
     pub(crate) verifier: Option<Arc<Verifier>>,
     /// About clients whose connections have to be closed.
-    pub(crate) complaints: Complaints,
+    pub(crate) complaints: LogRateLimiter,
 }
 
 /// Why a connection ended.

@@ -12,7 +12,7 @@ use crate::metric_names;
 
 /// The peers that a port serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Audience {
+pub enum PeerPolicy {
     /// Clients. Each request is authorized separately.
     Clients,
     /// Cluster nodes, and anyone else who can reach the port.
@@ -21,7 +21,7 @@ pub enum Audience {
     Members,
 }
 
-impl Audience {
+impl PeerPolicy {
     /// Returns the policy for a node's internal port.
     pub fn of_nodes(tls: &NodeTls) -> Self {
         if tls.is_required() {
@@ -34,15 +34,15 @@ impl Audience {
 
 /// Applies a port's peer policy to the requests of one connection.
 #[derive(Debug)]
-pub(super) struct Doorkeeper {
-    audience: Audience,
+pub(super) struct PeerFilter {
+    audience: PeerPolicy,
     peer: Membership,
     /// Counts the connection in a metric if a node uses it without TLS.
     plain: OnceLock<PlainConnection>,
 }
 
-impl Doorkeeper {
-    pub(super) fn new(audience: Audience, peer: Membership) -> Self {
+impl PeerFilter {
+    pub(super) fn new(audience: PeerPolicy, peer: Membership) -> Self {
         Self {
             audience,
             peer,
@@ -53,7 +53,7 @@ impl Doorkeeper {
     /// Returns the rejection to send if the peer may not request `path`.
     pub(super) fn refuse(&self, path: &str) -> Option<Response<Body>> {
         // Orchestrators must always be able to probe a node's health.
-        if self.audience == Audience::Clients || ["/livez", "/readyz"].contains(&path) {
+        if self.audience == PeerPolicy::Clients || ["/livez", "/readyz"].contains(&path) {
             return None;
         }
         let is_page = path == "/metrics";
@@ -61,14 +61,14 @@ impl Doorkeeper {
             self.plain.get_or_init(PlainConnection::new);
         }
         match (self.audience, self.peer) {
-            (Audience::Members, Membership::Guest) if is_page => None,
-            (Audience::Members, Membership::Node(_)) | (Audience::Clients | Audience::Nodes, _) => None,
-            (Audience::Members, _) if is_page => {
+            (PeerPolicy::Members, Membership::Guest) if is_page => None,
+            (PeerPolicy::Members, Membership::Node(_)) | (PeerPolicy::Clients | PeerPolicy::Nodes, _) => None,
+            (PeerPolicy::Members, _) if is_page => {
                 let answer = "this port shows its metrics to holders of a certificate of the cluster's CA\n";
                 Some((StatusCode::UNAUTHORIZED, answer).into_response())
             }
             // Not FAILED_PRECONDITION: a controller that receives that code considers the probed node dead.
-            (Audience::Members, _) => {
+            (PeerPolicy::Members, _) => {
                 let status = Status::unauthenticated(
                     "this port serves nodes that have shown a certificate of the cluster's CA",
                 );
@@ -106,26 +106,26 @@ mod tests {
         let node = Membership::Node(BrokerId(1));
         let pages = ["/livez", "/readyz"];
         for (audience, peer, path, served) in [
-            (Audience::Members, node, "/ottla.v1.Raft/Vote", true),
-            (Audience::Members, node, "/metrics", true),
-            (Audience::Members, Membership::Guest, "/metrics", true),
-            (Audience::Members, Membership::Guest, "/ottla.v1.Raft/Vote", false),
-            (Audience::Members, Membership::NoCertificate, "/metrics", false),
+            (PeerPolicy::Members, node, "/ottla.v1.Raft/Vote", true),
+            (PeerPolicy::Members, node, "/metrics", true),
+            (PeerPolicy::Members, Membership::Guest, "/metrics", true),
+            (PeerPolicy::Members, Membership::Guest, "/ottla.v1.Raft/Vote", false),
+            (PeerPolicy::Members, Membership::NoCertificate, "/metrics", false),
             (
-                Audience::Members,
+                PeerPolicy::Members,
                 Membership::Plain,
                 "/ottla.v1.Node/Probe",
                 false,
             ),
-            (Audience::Nodes, Membership::Plain, "/ottla.v1.Node/Probe", true),
+            (PeerPolicy::Nodes, Membership::Plain, "/ottla.v1.Node/Probe", true),
             (
-                Audience::Clients,
+                PeerPolicy::Clients,
                 Membership::Plain,
                 "/ottla.v1.Admin/ListTopics",
                 true,
             ),
         ] {
-            let door = Doorkeeper::new(audience, peer);
+            let door = PeerFilter::new(audience, peer);
             assert_eq!(
                 door.refuse(path).is_none(),
                 served,
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn a_stranger_is_refused_in_a_way_that_nobody_takes_for_a_dead_node() {
-        let door = Doorkeeper::new(Audience::Members, Membership::Plain);
+        let door = PeerFilter::new(PeerPolicy::Members, Membership::Plain);
         let answer = door.refuse("/ottla.v1.Node/Probe").expect("refused");
         let code = answer.headers().get("grpc-status").expect("a status");
         assert_eq!(

@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
-pub use audience::Audience;
+pub use audience::PeerPolicy;
 pub use bind::{BindError, bind};
 pub use gate::ConnectionGate;
 pub use peer::Peer;
@@ -38,7 +38,7 @@ pub use web::Http2Windows;
 
 use sniff::Protocol;
 
-use crate::complaints::Complaints;
+use crate::complaints::LogRateLimiter;
 use crate::metric_names;
 
 /// The delay after a failed accept, for example when file descriptors have run out.
@@ -58,7 +58,7 @@ pub struct Services {
     /// Whether it has TLS.
     pub tls: Tls,
     /// Whom it serves.
-    pub audience: Audience,
+    pub audience: PeerPolicy,
     /// HTTP/1, HTTP/2 and gRPC.
     pub web: Router,
     /// Flow control for HTTP/2.
@@ -86,8 +86,8 @@ pub async fn serve(listener: TcpListener, services: Services, gate: ConnectionGa
         gate,
         stop: stop.clone(),
         cut: CancellationToken::new(),
-        refusals: Complaints::new(),
-        strangers: Complaints::new(),
+        refusals: LogRateLimiter::new(),
+        strangers: LogRateLimiter::new(),
     });
     let connections = TaskTracker::new();
     loop {
@@ -137,9 +137,9 @@ struct Port {
     /// Cancelled when the drain timeout has expired.
     cut: CancellationToken,
     /// Limits log lines about connections that could not be accepted.
-    refusals: Complaints,
+    refusals: LogRateLimiter,
     /// Limits log lines about clients that use the wrong protocol.
-    strangers: Complaints,
+    strangers: LogRateLimiter,
 }
 
 impl Port {

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 use transport::{Certificate, NodeTls, Renewed, ServerTls};
 
-use super::audience::Audience;
+use super::audience::PeerPolicy;
 use super::peer::Peer;
 use super::sniffed::{Connection, Rewound};
 use crate::metric_names;
@@ -40,7 +40,7 @@ pub enum Tls {
 
 impl Tls {
     /// What a node's internal port has. Connections without TLS are taken beside it: health is told to everybody, and
-    /// [`Audience`](super::Audience) says who gets more.
+    /// [`PeerPolicy`](super::PeerPolicy) says who gets more.
     pub fn of_nodes(tls: &NodeTls) -> Self {
         tls.server()
             .map_or(Self::Never, |tls| Self::Either(Arc::clone(tls)))
@@ -51,7 +51,7 @@ impl Tls {
 /// name beside its URI.
 pub(super) async fn accept(
     tls: &ServerTls,
-    audience: Audience,
+    audience: PeerPolicy,
     stream: Rewound<TcpStream>,
     address: SocketAddr,
 ) -> io::Result<(Connection, Peer)> {
@@ -65,7 +65,7 @@ pub(super) async fn accept(
         None => Principal::anonymous(),
         Some(certificate) => match tls.principal(certificate) {
             Some(principal) => principal,
-            None if audience != Audience::Clients => Principal::anonymous(),
+            None if audience != PeerPolicy::Clients => Principal::anonymous(),
             None => {
                 let subject = &certificate.subject;
                 let why =

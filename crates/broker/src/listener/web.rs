@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::Services;
-use super::audience::Doorkeeper;
+use super::audience::PeerFilter;
 use super::peer::Peer;
 use super::stall::StallLimit;
 
@@ -86,7 +86,7 @@ pub(super) async fn serve_connection<S>(
     let asked = Arc::new(AtomicBool::new(false));
     let asks = Arc::clone(&asked);
     let router = TowerToHyperService::new(services.web.clone());
-    let door = Doorkeeper::new(services.audience, peer.membership);
+    let door = PeerFilter::new(services.audience, peer.membership);
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         let extensions = request.extensions_mut();
         extensions.insert(ConnectInfo(peer.address));

@@ -25,7 +25,7 @@ use super::expiry::Evidence;
 use super::scram_exchanges::ScramExchanges;
 use super::verifier::nonce;
 use super::{StaleMetadata, Verifier, interrupt};
-use crate::complaints::Complaints;
+use crate::complaints::LogRateLimiter;
 use crate::metric_names;
 
 /// What programs ask that look after a broker, not into it: open to everybody.
@@ -35,10 +35,10 @@ const REMEMBERED: usize = 10_000;
 
 /// Serves `router` to those who say who they are. What answers them finds their [`Principal`] with the request.
 pub(crate) fn authenticated(router: Router, verifier: Arc<Verifier>) -> Router {
-    let door = Arc::new(Door {
-        passwords: RightPasswords::new(),
+    let door = Arc::new(HttpAuthenticator {
+        passwords: PasswordCache::new(),
         exchanges: Mutex::new(ScramExchanges::new()),
-        complaints: Complaints::new(),
+        complaints: LogRateLimiter::new(),
         verifier,
     });
     router.layer(from_fn_with_state(door, enter))
@@ -61,11 +61,11 @@ fn is_open(request: &Request) -> bool {
 }
 
 #[derive(Debug)]
-struct Door {
+struct HttpAuthenticator {
     verifier: Arc<Verifier>,
-    passwords: RightPasswords,
+    passwords: PasswordCache,
     exchanges: Mutex<ScramExchanges<PendingProof>>,
-    complaints: Complaints,
+    complaints: LogRateLimiter,
 }
 
 /// A SCRAM exchange after its first round trip.
@@ -90,7 +90,7 @@ enum Accepted {
 }
 
 async fn enter(
-    State(door): State<Arc<Door>>,
+    State(door): State<Arc<HttpAuthenticator>>,
     ConnectInfo(address): ConnectInfo<SocketAddr>,
     mut request: Request,
     next: Next,
@@ -132,7 +132,7 @@ async fn enter(
     }
 }
 
-impl Door {
+impl HttpAuthenticator {
     async fn judge(&self, headers: &HeaderMap) -> Result<Accepted, String> {
         let authorization = headers.get(header::AUTHORIZATION);
         let authorization = authorization.ok_or("it has no authorization header")?;
@@ -302,7 +302,7 @@ fn takes_passwords(mechanisms: &[Mechanism]) -> bool {
 /// Caches verified passwords until the cluster's credentials change, because every request carries its password and a
 /// check takes milliseconds. Entries are hashed with a key that only this process knows.
 #[derive(Debug)]
-struct RightPasswords {
+struct PasswordCache {
     key: hmac::Key,
     known: Mutex<Known>,
 }
@@ -314,7 +314,7 @@ struct Known {
     users: HashMap<[u8; 32], Principal>,
 }
 
-impl RightPasswords {
+impl PasswordCache {
     fn new() -> Self {
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
@@ -364,7 +364,7 @@ mod tests {
             ScramCredentials::unit(("alice".to_owned(), mechanism), credential)
         };
         let (old, new) = (credentials("old"), credentials("new"));
-        let passwords = RightPasswords::new();
+        let passwords = PasswordCache::new();
         assert_eq!(passwords.find("secret", &old), None);
         passwords.remember("secret", Principal::user("alice"), &old);
         assert_eq!(passwords.find("secret", &old), Some(Principal::user("alice")));

@@ -12,7 +12,7 @@ use tonic::Status;
 use super::access::Grant;
 use super::{Reach, Service};
 use crate::context::BrokerContext;
-use crate::figures::KnownFigures;
+use crate::figures::TopicStatsByName;
 
 /// How long another broker has to tell its figures.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 impl Service {
     /// Figures of all topics, or of what this broker leads. Whoever shows them asks the view which topics the caller may
     /// see.
-    pub(crate) async fn figures(&self, reach: Reach) -> Arc<KnownFigures> {
+    pub(crate) async fn figures(&self, reach: Reach) -> Arc<TopicStatsByName> {
         let broker = self.broker(Grant::FREE);
         match reach {
             Reach::Here => broker.figures.here.get(async { measure_here(broker) }).await,
@@ -39,7 +39,7 @@ impl Service {
     }
 }
 
-fn measure_here(broker: &BrokerContext) -> KnownFigures {
+fn measure_here(broker: &BrokerContext) -> TopicStatsByName {
     let image = broker.images.current();
     let mut led = broker.replicas.partitions();
     let me = Some(broker.config.node_id);
@@ -51,7 +51,7 @@ fn measure_here(broker: &BrokerContext) -> KnownFigures {
     broker.figures.measure(&led)
 }
 
-async fn gather(broker: &BrokerContext) -> KnownFigures {
+async fn gather(broker: &BrokerContext) -> TopicStatsByName {
     let image = broker.images.current();
     let others = image.live_brokers().map(|other| other.id);
     let others = others.filter(|id| *id != broker.config.node_id);

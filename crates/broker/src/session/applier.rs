@@ -7,7 +7,7 @@ use protocol::BrokerEpoch;
 use tokio_util::sync::CancellationToken;
 
 use super::ImageStore;
-use super::standing::Standing;
+use super::standing::SessionState;
 
 /// An image that contains the registration under this broker epoch.
 #[derive(Clone, Debug)]
@@ -18,7 +18,7 @@ pub(super) struct ReadyImage {
 
 /// Applies the newest ready image until told to stop. Images that arrive while one is applied are
 /// skipped but for the last: images are compared as wholes, so nothing is lost.
-pub(super) async fn apply_images(standing: Arc<Standing>, images: ImageStore, stop: CancellationToken) {
+pub(super) async fn apply_images(standing: Arc<SessionState>, images: ImageStore, stop: CancellationToken) {
     let mut ready = standing.ready.subscribe();
     loop {
         tokio::select! {

@@ -18,10 +18,10 @@ use tonic::Streaming;
 use tracing::{error, info, warn};
 
 use super::applier::{ReadyImage, apply_images};
-use super::conversation::{Conversation, Memory, SessionEnd, SessionRefused, Step};
+use super::conversation::{SessionProtocol, Memory, SessionEnd, SessionRefused, Step};
 use super::lease::watch_lease;
-use super::size_news::SizeNews;
-use super::standing::Standing;
+use super::size_news::ReportedSizes;
+use super::standing::SessionState;
 use super::{ImageConsumer, ImageStore, Introduction, MetadataStore, SessionStatus, SessionTimings};
 use crate::controller_client::{ActiveController, ControllerLocator, LocateError};
 use crate::identity::NodeIdentity;
@@ -134,7 +134,7 @@ pub fn start(parts: SessionParts, stop: CancellationToken) -> SessionHandle {
         broker_epoch,
         store,
     } = parts;
-    let standing = Arc::new(Standing::new(consumer));
+    let standing = Arc::new(SessionState::new(consumer));
     let want_shutdown = watch::Sender::new(false);
     let status = standing.status.subscribe();
     tokio::spawn(apply_images(Arc::clone(&standing), images.clone(), stop.clone()));
@@ -165,7 +165,7 @@ struct Client {
     timings: SessionTimings,
     locator: ControllerLocator,
     images: ImageStore,
-    standing: Arc<Standing>,
+    standing: Arc<SessionState>,
     broker_epoch: watch::Sender<Option<BrokerEpoch>>,
     want_shutdown: watch::Receiver<bool>,
     memory: Memory,
@@ -416,7 +416,7 @@ impl Client {
         outbound: mpsc::Sender<BrokerMessage>,
         mut inbound: Streaming<ControllerMessage>,
     ) -> (SessionEnd, bool) {
-        let mut conversation = Conversation::new(&mut self.memory);
+        let mut conversation = SessionProtocol::new(&mut self.memory);
         let mut applied = self.images.subscribe();
         let mut failures = self.standing.consumer.failures();
         let mut resignations = self.standing.resignations.subscribe();
@@ -429,7 +429,7 @@ impl Client {
         let mut confirms_from = heard;
         // Who votes, until it is known whose quorum says so.
         let mut voters: Option<Vec<QuorumVoter>> = None;
-        let mut sizes = SizeNews::default();
+        let mut sizes = ReportedSizes::default();
         loop {
             if conversation.is_trusted()
                 && let Some(voters) = voters.take()
@@ -561,7 +561,7 @@ impl Client {
 }
 
 /// Hands the image on where it already contains this session's registration.
-fn offer_image(standing: &Standing, images: &ImageStore, conversation: &Conversation<'_>) {
+fn offer_image(standing: &SessionState, images: &ImageStore, conversation: &SessionProtocol<'_>) {
     if let Some((epoch, image)) = conversation.ready_image() {
         standing
             .status
@@ -572,7 +572,7 @@ fn offer_image(standing: &Standing, images: &ImageStore, conversation: &Conversa
     }
 }
 
-fn note_state(standing: &Standing, state: &BrokerState) {
+fn note_state(standing: &SessionState, state: &BrokerState) {
     standing.consumer.hear_cluster_clock(state.cluster_clock_ms);
     standing.status.send_modify(|status| {
         status.caught_up = state.caught_up;

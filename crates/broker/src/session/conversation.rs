@@ -139,14 +139,14 @@ impl Memory {
 
 /// One session, from the register message on.
 #[derive(Debug)]
-pub(super) struct Conversation<'a> {
+pub(super) struct SessionProtocol<'a> {
     memory: &'a mut Memory,
     registered: Option<(BrokerEpoch, Offset)>,
     snapshot: Option<SnapshotReader>,
     was_unfenced: bool,
 }
 
-impl<'a> Conversation<'a> {
+impl<'a> SessionProtocol<'a> {
     pub(super) fn new(memory: &'a mut Memory) -> Self {
         Self {
             memory,
@@ -384,7 +384,7 @@ mod tests {
     #[test]
     fn images_show_once_they_contain_the_registration() {
         let mut memory = Memory::default();
-        let mut session = Conversation::new(&mut memory);
+        let mut session = SessionProtocol::new(&mut memory);
         assert_eq!(
             session.on_message(message(1, registered(2))),
             Ok(Step::Registered {
@@ -415,11 +415,11 @@ mod tests {
     fn a_quorum_vouches_for_the_last_entry_before_it_is_followed() {
         let (_dir, mut memory) = remembering(3);
         assert_eq!(memory.last_entry().map(|last| last.offset), Some(Offset(3)));
-        let vouched = Conversation::new(&mut memory).on_message(message(1, registered(4)));
+        let vouched = SessionProtocol::new(&mut memory).on_message(message(1, registered(4)));
         assert_eq!(vouched, Ok(Step::VouchedFor));
         assert_eq!(memory.last_entry(), None, "now everything is asked for");
         assert!(!memory.is_trusted());
-        let mut session = Conversation::new(&mut memory);
+        let mut session = SessionProtocol::new(&mut memory);
         assert!(session.on_message(message(1, registered(4))).is_ok());
         assert_eq!(session.on_message(message(1, entries(0..5))), Ok(Step::Image));
         assert!(session.is_trusted());
@@ -432,7 +432,7 @@ mod tests {
             message: String::from("the quorum has committed 2"),
         });
         let (_dir, mut memory) = remembering(7);
-        let refused = Conversation::new(&mut memory).on_message(message(1, refusal));
+        let refused = SessionProtocol::new(&mut memory).on_message(message(1, refusal));
         let is_foreign = |end: &Result<Step, SessionEnd>| {
             let Err(SessionEnd::Refused(refused)) = end else {
                 return false;
@@ -443,11 +443,11 @@ mod tests {
 
         // One whose log begins later cannot say, and has grown beyond that entry's offset or not.
         assert!(
-            Conversation::new(&mut memory)
+            SessionProtocol::new(&mut memory)
                 .on_message(message(1, registered(4)))
                 .is_ok()
         );
-        let mut session = Conversation::new(&mut memory);
+        let mut session = SessionProtocol::new(&mut memory);
         assert!(session.on_message(message(1, registered(4))).is_ok());
         let image = session.on_message(message(1, entries(0..5)));
         assert!(is_foreign(&image), "{image:?}");
@@ -456,7 +456,7 @@ mod tests {
     #[test]
     fn a_gap_in_the_log_ends_the_session() {
         let mut memory = Memory::default();
-        let mut session = Conversation::new(&mut memory);
+        let mut session = SessionProtocol::new(&mut memory);
         let end = session.on_message(message(1, entries([1])));
         assert!(matches!(end, Err(SessionEnd::Broken(_))), "{end:?}");
         assert_eq!(memory.image.offset, None);
@@ -470,7 +470,7 @@ mod tests {
         };
         for (catch_up_to, kept) in [(1, Some(Offset(1))), (5, None)] {
             let mut memory = Memory::default();
-            let mut session = Conversation::new(&mut memory);
+            let mut session = SessionProtocol::new(&mut memory);
             assert!(session.on_message(message(1, registered(catch_up_to))).is_ok());
             assert!(session.on_message(message(1, entries(0..2))).is_ok());
             let entries = vec![CommittedEntry {
@@ -487,9 +487,9 @@ mod tests {
     #[test]
     fn an_older_controller_is_not_obeyed() {
         let mut memory = Memory::default();
-        let mut session = Conversation::new(&mut memory);
+        let mut session = SessionProtocol::new(&mut memory);
         assert!(session.on_message(message(5, registered(0))).is_ok());
-        let mut later = Conversation::new(&mut memory);
+        let mut later = SessionProtocol::new(&mut memory);
         assert_eq!(
             later.on_message(message(4, registered(0))),
             Err(SessionEnd::OlderController {
@@ -509,7 +509,7 @@ mod tests {
     #[test]
     fn fencing_counts_only_after_unfencing() {
         let mut memory = Memory::default();
-        let mut session = Conversation::new(&mut memory);
+        let mut session = SessionProtocol::new(&mut memory);
         assert!(session.on_message(message(1, registered(0))).is_ok());
         assert!(session.on_message(message(1, state(true))).is_ok());
         assert!(session.on_message(message(1, state(false))).is_ok());
@@ -526,7 +526,7 @@ mod tests {
                 code: i32::from(code.code()),
                 message: String::from("no"),
             };
-            Conversation::new(&mut Memory::default()).on_message(message(1, Message::Refused(error)))
+            SessionProtocol::new(&mut Memory::default()).on_message(message(1, Message::Refused(error)))
         };
         assert_eq!(
             refused(ErrorCode::InconsistentClusterId),

@@ -8,10 +8,10 @@ use tokio::time::sleep_until;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::standing::Standing;
+use super::standing::SessionState;
 
 /// Resigns once the last contact is older than `timeout`.
-pub(super) async fn watch_lease(standing: Arc<Standing>, timeout: Duration, stop: CancellationToken) {
+pub(super) async fn watch_lease(standing: Arc<SessionState>, timeout: Duration, stop: CancellationToken) {
     let mut contact = standing.contact.subscribe();
     loop {
         let last = *contact.borrow_and_update();

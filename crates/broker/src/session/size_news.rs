@@ -20,12 +20,12 @@ const AT_ONCE: usize = 10_000;
 
 /// The replica sizes that were reported in one session.
 #[derive(Debug, Default)]
-pub(super) struct SizeNews {
+pub(super) struct ReportedSizes {
     told: HashMap<TopicPartition, u64>,
     look_at: Option<Instant>,
 }
 
-impl SizeNews {
+impl ReportedSizes {
     /// What there is to tell now.
     pub(super) fn news(
         &mut self,
@@ -83,7 +83,7 @@ mod tests {
     fn what_has_changed_much_is_told_now_and_then() {
         let topic = TopicId::random();
         let of = |partition, mib: u64| (TopicPartition::new(topic, PartitionIndex(partition)), mib << 20);
-        let mut news = SizeNews::default();
+        let mut news = ReportedSizes::default();
         let mut now = Instant::now();
         let mut tell = |sizes: &[(TopicPartition, u64)], after: Duration| {
             now += after;

@@ -12,7 +12,7 @@ use super::applier::ReadyImage;
 use super::{ImageConsumer, SessionStatus};
 
 /// Shared by the client, the applier and the lease.
-pub(super) struct Standing {
+pub(super) struct SessionState {
     pub(super) consumer: Arc<dyn ImageConsumer>,
     pub(super) status: watch::Sender<SessionStatus>,
     /// When a controller last said that this broker is not fenced; `None` after a resignation.
@@ -26,7 +26,7 @@ pub(super) struct Standing {
     resigned: Mutex<bool>,
 }
 
-impl Standing {
+impl SessionState {
     pub(super) fn new(consumer: Arc<dyn ImageConsumer>) -> Self {
         Self {
             consumer,
@@ -170,7 +170,7 @@ mod tests {
 
     #[tokio::test]
     async fn after_a_resignation_only_a_registration_makes_images_count() {
-        let standing = Standing::new(Arc::new(Replicas::default()));
+        let standing = SessionState::new(Arc::new(Replicas::default()));
         let mut ready = standing.ready.subscribe();
         let register = |registered| {
             standing
@@ -201,7 +201,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_fenced_broker_has_no_lease_to_lose() {
-        let standing = Standing::new(Arc::new(Replicas::default()));
+        let standing = SessionState::new(Arc::new(Replicas::default()));
         let mut ready = standing.ready.subscribe();
         standing.ready.send_replace(Some(image(true)));
         assert!(standing.begin(&mut ready, Arc::default()).is_some());

@@ -24,7 +24,7 @@ use super::Fault;
 use super::client::{Answer, Place};
 use super::host::{Host, Leaving, mark, replay};
 use super::log::{Content, Log, Writer};
-use super::pending::{PendingMarkers, Place as Named, Sending, Whereabouts};
+use super::pending::{PendingMarkers, Place as Named, Sending, LeaderLocation};
 use super::topics::Topics;
 use super::world::{Event, Sender, World};
 
@@ -682,15 +682,15 @@ fn find(
     topics: &Topics,
     stuck_at: Option<usize>,
     named: &Named,
-) -> Whereabouts {
+) -> LeaderLocation {
     let (topic, partition) = named;
     if Place::is_transient(topic) {
-        return Whereabouts::of(topics.image(stuck_at), named);
+        return LeaderLocation::of(topics.image(stuck_at), named);
     }
     let tp = TopicPartition::new(TopicId(uuid::Uuid::nil()), *partition);
     match logs[&Place::of(topic, *partition)].leader {
-        Some(leader) => Whereabouts::LedBy(leader, tp),
-        None => Whereabouts::Leaderless,
+        Some(leader) => LeaderLocation::LedBy(leader, tp),
+        None => LeaderLocation::Leaderless,
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) type Place = (TopicName, PartitionIndex);
 
 /// The location of a partition's leader, according to this broker's image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Whereabouts {
+pub(super) enum LeaderLocation {
     /// The image lacks the partition: it was deleted, or the image lags.
     Unknown,
     /// Nobody leads it at the moment.
@@ -42,7 +42,7 @@ pub(super) enum Whereabouts {
     LedBy(BrokerId, TopicPartition),
 }
 
-impl Whereabouts {
+impl LeaderLocation {
     /// Looks a partition up by its topic's name.
     pub(super) fn of(image: &ClusterImage, (topic, partition): &Place) -> Self {
         let found = image.topic(topic.as_str()).and_then(|topic| {
@@ -102,7 +102,7 @@ enum Marker {
 
 /// The state of a marker command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum CommandState {
     /// Markers are sent until all are settled.
     Writing,
     /// A partition knows a later coordinator: nothing more is sent, and once nothing is on its way this is told.
@@ -122,7 +122,7 @@ enum Reporting {
 #[derive(Debug)]
 struct Pending {
     order: MarkerCommand,
-    standing: Standing,
+    standing: CommandState,
     /// Those that are not settled.
     markers: BTreeMap<Place, Marker>,
     on_their_way: usize,
@@ -218,7 +218,7 @@ impl PendingMarkers {
     }
 
     /// What is to be done now, in the cluster as it is.
-    pub(super) fn due(&mut self, now: Instant, find: impl Fn(&Place) -> Whereabouts) -> Todo {
+    pub(super) fn due(&mut self, now: Instant, find: impl Fn(&Place) -> LeaderLocation) -> Todo {
         while self.timers.first().is_some_and(|(due, _)| *due <= now)
             && let Some((_, id)) = self.timers.pop_first()
         {
@@ -266,7 +266,7 @@ impl Pending {
         };
         let places = order.partitions.iter();
         Self {
-            standing: Standing::Writing,
+            standing: CommandState::Writing,
             markers: places
                 .map(|(topic, partition)| ((topic.clone(), partition), waits))
                 .collect(),
@@ -293,8 +293,8 @@ impl Pending {
             error,
             ErrorCode::TransactionCoordinatorFenced | ErrorCode::InvalidProducerEpoch
         );
-        if is_final && self.standing == Standing::Writing {
-            self.standing = Standing::Refused;
+        if is_final && self.standing == CommandState::Writing {
+            self.standing = CommandState::Refused;
         }
         let attempts = attempts + 1;
         if attempts == TOLD_AFTER {
@@ -322,7 +322,7 @@ impl Pending {
             (Ok(()), MarkerResult::Settled(partitions)) => self.settled = self.settled.without(partitions),
             // What is left is ordered again: by the coordinator after a while, or by whoever is in its place.
             (Ok(()), MarkerResult::Refused) | (Err(ErrorCode::NotCoordinator), _) => {
-                self.standing = Standing::Over;
+                self.standing = CommandState::Over;
             }
             (Err(_), _) => self.reporting = Reporting::From(now + REPORT_PAUSE),
         }
@@ -337,7 +337,7 @@ impl Pending {
     fn advance(
         &mut self,
         now: Instant,
-        find: impl Fn(&Place) -> Whereabouts,
+        find: impl Fn(&Place) -> LeaderLocation,
         checked: MetadataCheck,
         todo: &mut Todo,
     ) -> Next {
@@ -350,10 +350,10 @@ impl Pending {
             return Next::Event;
         }
         match self.standing {
-            Standing::Over if self.on_their_way == 0 => Next::Done,
-            Standing::Refused if self.on_their_way == 0 => self.report(now, MarkerResult::Refused, todo),
-            Standing::Over | Standing::Refused => Next::Event,
-            Standing::Writing => {
+            CommandState::Over if self.on_their_way == 0 => Next::Done,
+            CommandState::Refused if self.on_their_way == 0 => self.report(now, MarkerResult::Refused, todo),
+            CommandState::Over | CommandState::Refused => Next::Event,
+            CommandState::Writing => {
                 let again = self.send(now, find, checked, todo);
                 let reported = self.report_settled(now, todo);
                 match (again, reported) {
@@ -369,7 +369,7 @@ impl Pending {
     fn send(
         &mut self,
         now: Instant,
-        find: impl Fn(&Place) -> Whereabouts,
+        find: impl Fn(&Place) -> LeaderLocation,
         checked: MetadataCheck,
         todo: &mut Todo,
     ) -> Option<Instant> {
@@ -385,11 +385,11 @@ impl Pending {
                 continue;
             };
             match find(place) {
-                Whereabouts::Unknown if checked >= self.decisive_check => gone.push(place.clone()),
-                Whereabouts::Unknown => self.needs_check = true,
+                LeaderLocation::Unknown if checked >= self.decisive_check => gone.push(place.clone()),
+                LeaderLocation::Unknown => self.needs_check = true,
                 // It is looked at again when the cluster has changed.
-                Whereabouts::Leaderless => {}
-                Whereabouts::LedBy(leader, tp) if until <= now || tried != Some(leader) => {
+                LeaderLocation::Leaderless => {}
+                LeaderLocation::LedBy(leader, tp) if until <= now || tried != Some(leader) => {
                     *marker = Marker::OnItsWay { to: leader, attempts };
                     self.on_their_way += 1;
                     todo.calls.entry(leader).or_default().push(Sending {
@@ -401,7 +401,7 @@ impl Pending {
                         version: self.order.version,
                     });
                 }
-                Whereabouts::LedBy(..) => again = Some(again.map_or(until, |again| again.min(until))),
+                LeaderLocation::LedBy(..) => again = Some(again.map_or(until, |again| again.min(until))),
             }
         }
         for place in gone {

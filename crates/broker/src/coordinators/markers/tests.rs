@@ -16,7 +16,7 @@ use protocol::{BrokerId, CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerId
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::pending::{MetadataCheck, PendingMarkers, Place, Sending, Whereabouts};
+use super::pending::{MetadataCheck, PendingMarkers, Place, Sending, LeaderLocation};
 
 const PLACES: i32 = 4;
 
@@ -38,7 +38,7 @@ enum Step {
     NotReported(usize),
     Moves {
         place: u8,
-        to: Whereabouts,
+        to: LeaderLocation,
     },
     Passes(Duration),
     /// The metadata check that is running completes.
@@ -50,14 +50,14 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     let end = prop_oneof![Just(TransactionEnd::Abort), Just(TransactionEnd::Commit)];
     let leader = |id| {
-        Whereabouts::LedBy(
+        LeaderLocation::LedBy(
             BrokerId(id),
             TopicPartition::new(TopicId(Uuid::nil()), PartitionIndex(0)),
         )
     };
     let to = prop_oneof![
-        1 => Just(Whereabouts::Unknown),
-        2 => Just(Whereabouts::Leaderless),
+        1 => Just(LeaderLocation::Unknown),
+        2 => Just(LeaderLocation::Leaderless),
         4 => (1..4).prop_map(leader),
     ];
     prop_oneof![
@@ -82,7 +82,7 @@ struct World {
     epoch: CoordinatorEpoch,
     log: Vec<CoordinatorRecord>,
     pending: PendingMarkers,
-    places: BTreeMap<Place, Whereabouts>,
+    places: BTreeMap<Place, LeaderLocation>,
     /// On their way.
     sent: Vec<Sending>,
     reports: Vec<MarkerReport>,
@@ -112,7 +112,7 @@ impl World {
         };
         let start = Instant::now();
         let tp = TopicPartition::new(TopicId(Uuid::nil()), PartitionIndex(0));
-        let led = Whereabouts::LedBy(BrokerId(1), tp);
+        let led = LeaderLocation::LedBy(BrokerId(1), tp);
         let mut world = Self {
             version,
             shard: TransactionShard::new(config.clone()),
@@ -275,7 +275,7 @@ impl World {
         let todo = self.pending.due(self.now, |place| places[place]);
         for (leader, markers) in todo.calls {
             for sending in markers {
-                assert!(matches!(self.places[&sending.place], Whereabouts::LedBy(at, _) if at == leader));
+                assert!(matches!(self.places[&sending.place], LeaderLocation::LedBy(at, _) if at == leader));
                 self.sent.push(sending);
             }
         }
@@ -312,7 +312,7 @@ impl World {
     fn settle(&mut self) {
         let tp = TopicPartition::new(TopicId(Uuid::nil()), PartitionIndex(0));
         for whereabouts in self.places.values_mut() {
-            *whereabouts = Whereabouts::LedBy(BrokerId(1), tp);
+            *whereabouts = LeaderLocation::LedBy(BrokerId(1), tp);
         }
         self.pending.cluster_changed();
         for _ in 0..100 {
@@ -339,7 +339,7 @@ fn committed_in_unknown_partition() -> World {
     let mut world = World::new(TransactionVersion::V2);
     world.take(Step::Moves {
         place: 0,
-        to: Whereabouts::Unknown,
+        to: LeaderLocation::Unknown,
     });
     world.take(commit_in_partition_0(0));
     world

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::end_all_here;
-use super::pending::{MetadataCheck, PendingMarkers, Sending, Whereabouts};
+use super::pending::{MetadataCheck, PendingMarkers, Sending, LeaderLocation};
 use crate::context::BrokerContext;
 use crate::coordinators::transactions::MarkerOrders;
 
@@ -81,7 +81,7 @@ pub(crate) async fn write_markers(
             pending.cluster_changed();
             image = latest;
         }
-        let todo = pending.due(now, |place| Whereabouts::of(&image, place));
+        let todo = pending.due(now, |place| LeaderLocation::of(&image, place));
         if let Some(check) = todo.check {
             work.push(Box::pin(check_metadata(Arc::clone(&broker), check, told.clone())));
         }

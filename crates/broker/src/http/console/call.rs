@@ -21,7 +21,7 @@ use tonic::{Code, Status, Streaming};
 
 use super::Console;
 use super::failure::Failure;
-use super::json::{Method, Workshop};
+use super::json::{Method, JsonTranscoder};
 use super::rights::Granted;
 use crate::service::MissingRight;
 
@@ -44,14 +44,14 @@ const CLIENT_ID: &str = "ottla-console";
 #[derive(Clone, Debug)]
 pub(crate) struct JsonCalls {
     reading: Arc<Semaphore>,
-    workshop: Workshop,
+    workshop: JsonTranscoder,
 }
 
 impl JsonCalls {
     pub(crate) fn new() -> Self {
         Self {
             reading: Arc::new(Semaphore::new(READ_AT_A_TIME)),
-            workshop: Workshop::new(),
+            workshop: JsonTranscoder::new(),
         }
     }
 
@@ -230,7 +230,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
     use tower::ServiceExt;
 
-    use super::super::{About, ConsoleAccess, ConsoleRights, Judged, Login, Names};
+    use super::super::{About, ConsoleAccess, ConsoleRights, AuthorizationMode, Login, Names};
     use super::*;
     use crate::identity::NodeIdentity;
 
@@ -241,7 +241,7 @@ mod tests {
             grpc: grpc.into(),
             rights: ConsoleRights {
                 access,
-                judged: Judged::ByNobody,
+                judged: AuthorizationMode::ByNobody,
             },
             names: Names::default(),
             about: About {

@@ -24,7 +24,7 @@ const LARGEST: usize = 72 << 20;
 
 /// Which record, and what of it.
 #[derive(Debug, Deserialize)]
-pub(super) struct Wanted {
+pub(super) struct DownloadQuery {
     topic: String,
     partition: i32,
     offset: i64,
@@ -50,13 +50,13 @@ impl Part {
 /// `GET /api/record?topic=…&partition=…&offset=…&part=value`: by the same call as any other reader's.
 pub(super) async fn record(
     State(console): State<Arc<Console>>,
-    wanted: Result<Query<Wanted>, axum::extract::rejection::QueryRejection>,
+    wanted: Result<Query<DownloadQuery>, axum::extract::rejection::QueryRejection>,
     request: Request,
 ) -> Result<Response, Failure> {
     let Query(wanted) = wanted.map_err(|error| Failure::new(Code::InvalidArgument, error.body_text()))?;
     let bytes = find(&console, &wanted, request).await?;
     // A topic that there is has a name of letters, digits, dots, `_` and `-`.
-    let Wanted {
+    let DownloadQuery {
         topic,
         partition,
         offset,
@@ -76,7 +76,7 @@ pub(super) async fn record(
     Ok((headers, bytes).into_response())
 }
 
-async fn find(console: &Console, wanted: &Wanted, request: Request) -> Result<Bytes, Failure> {
+async fn find(console: &Console, wanted: &DownloadQuery, request: Request) -> Result<Bytes, Failure> {
     let fetch = FetchRequest {
         topic: wanted.topic.clone(),
         partitions: vec![FetchPartition {
@@ -101,7 +101,7 @@ async fn find(console: &Console, wanted: &Wanted, request: Request) -> Result<By
         .await;
     let mut found = found.map_err(refused)?.into_inner();
     let missing = |what| {
-        let Wanted {
+        let DownloadQuery {
             topic,
             partition,
             offset,

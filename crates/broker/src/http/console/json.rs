@@ -110,9 +110,9 @@ fn parts(json: &[u8]) -> usize {
 
 /// Converts messages between JSON and protobuf. Clones share the state.
 #[derive(Clone, Debug)]
-pub(super) struct Workshop(Arc<Semaphore>);
+pub(super) struct JsonTranscoder(Arc<Semaphore>);
 
-impl Workshop {
+impl JsonTranscoder {
     pub(super) fn new() -> Self {
         Self(Arc::new(Semaphore::new(AT_A_TIME)))
     }

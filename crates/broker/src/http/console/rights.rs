@@ -39,7 +39,7 @@ pub struct ConsoleSettings {
 
 /// Whether clients' requests are subject to authorization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Judged {
+pub(crate) enum AuthorizationMode {
     /// ACLs do.
     ByAcls,
     /// Everybody may do everything.
@@ -50,7 +50,7 @@ pub(crate) enum Judged {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ConsoleRights {
     pub(crate) access: ConsoleAccess,
-    pub(crate) judged: Judged,
+    pub(crate) judged: AuthorizationMode,
 }
 
 /// The access that the console's own check grants one client.
@@ -82,8 +82,8 @@ impl ConsoleRights {
         let here = address.to_canonical().is_loopback();
         let for_another = OF_PROXIES.iter().any(|header| headers.contains_key(*header));
         match (self.access, self.judged) {
-            (ConsoleAccess::Full, Judged::ByAcls) => Granted::Full,
-            (ConsoleAccess::Full, Judged::ByNobody) if here && !for_another => Granted::Full,
+            (ConsoleAccess::Full, AuthorizationMode::ByAcls) => Granted::Full,
+            (ConsoleAccess::Full, AuthorizationMode::ByNobody) if here && !for_another => Granted::Full,
             _ => Granted::Read,
         }
     }
@@ -105,13 +105,13 @@ mod tests {
         };
         let (full, read) = (ConsoleAccess::Full, ConsoleAccess::Read);
         for (access, judged, address, headers, expected) in [
-            (full, Judged::ByNobody, "127.0.0.1", &none, Granted::Full),
-            (full, Judged::ByNobody, "::1", &none, Granted::Full),
-            (full, Judged::ByNobody, "::ffff:127.0.0.1", &none, Granted::Full),
-            (full, Judged::ByNobody, "127.0.0.1", &proxied, Granted::Read),
-            (full, Judged::ByNobody, "10.0.0.7", &none, Granted::Read),
-            (full, Judged::ByAcls, "10.0.0.7", &none, Granted::Full),
-            (read, Judged::ByAcls, "127.0.0.1", &none, Granted::Read),
+            (full, AuthorizationMode::ByNobody, "127.0.0.1", &none, Granted::Full),
+            (full, AuthorizationMode::ByNobody, "::1", &none, Granted::Full),
+            (full, AuthorizationMode::ByNobody, "::ffff:127.0.0.1", &none, Granted::Full),
+            (full, AuthorizationMode::ByNobody, "127.0.0.1", &proxied, Granted::Read),
+            (full, AuthorizationMode::ByNobody, "10.0.0.7", &none, Granted::Read),
+            (full, AuthorizationMode::ByAcls, "10.0.0.7", &none, Granted::Full),
+            (read, AuthorizationMode::ByAcls, "127.0.0.1", &none, Granted::Read),
         ] {
             assert_eq!(
                 granted(access, judged, address, headers),
