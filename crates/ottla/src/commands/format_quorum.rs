@@ -31,7 +31,7 @@ use crate::printable::{eprint_line, print_line};
 pub(crate) struct FormatQuorum {
     /// Every controller's node id and its directory, such as `101=/controllers/101`.
     #[arg(required = true, value_name = "NODE=DIRECTORY")]
-    seats: Vec<Seat>,
+    seats: Vec<ControllerDirectory>,
     /// The new cluster's id; a random one by default.
     #[arg(long, short = 't', allow_hyphen_values = true)]
     cluster_id: Option<String>,
@@ -68,12 +68,12 @@ impl FromStr for Member {
 
 /// One controller and its directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Seat {
+struct ControllerDirectory {
     node_id: BrokerId,
     dir: PathBuf,
 }
 
-impl FromStr for Seat {
+impl FromStr for ControllerDirectory {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> anyhow::Result<Self> {
@@ -96,7 +96,7 @@ fn node_id(text: &str) -> anyhow::Result<BrokerId> {
     Ok(BrokerId(id))
 }
 
-impl fmt::Display for Seat {
+impl fmt::Display for ControllerDirectory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (controller {})", self.dir.display(), self.node_id)
     }
@@ -104,7 +104,7 @@ impl fmt::Display for Seat {
 
 /// The state of a controller's directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Found {
+enum DirectoryState {
     /// Nothing at all.
     Blank,
     /// An identity; and, where the controller has run, its log.
@@ -130,7 +130,7 @@ impl FormatQuorum {
         let mut found = Vec::with_capacity(self.seats.len());
         for seat in &self.seats {
             let state = look(&seat.dir)?;
-            if let Found::Formatted { identity, .. } = &state {
+            if let DirectoryState::Formatted { identity, .. } = &state {
                 identity.verify(&seat.dir, asked.as_ref(), seat.node_id)?;
                 if first_credentials.is_some() {
                     first_users::warn_not_added(&seat.dir);
@@ -142,7 +142,7 @@ impl FormatQuorum {
             .seats
             .iter()
             .zip(&found)
-            .filter(|(_, state)| **state == Found::Blank);
+            .filter(|(_, state)| **state == DirectoryState::Blank);
         match plan(&found)? {
             Plan::Format(known) => {
                 let cluster_id = match known.or(asked) {
@@ -204,7 +204,7 @@ impl FormatQuorum {
 }
 
 /// Inspects `dir`. A directory that has files but no identity is an error.
-fn look(dir: &Path) -> anyhow::Result<Found> {
+fn look(dir: &Path) -> anyhow::Result<DirectoryState> {
     let mut has_more = false;
     match fs::read_dir(dir) {
         Ok(entries) => {
@@ -223,7 +223,7 @@ fn look(dir: &Path) -> anyhow::Result<Found> {
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", dir.display())),
     }
     match meta_properties::load(dir)? {
-        Some(identity) => Ok(Found::Formatted {
+        Some(identity) => Ok(DirectoryState::Formatted {
             identity,
             has_run: has_more,
         }),
@@ -232,16 +232,16 @@ fn look(dir: &Path) -> anyhow::Result<Found> {
             dir.display(),
             meta_properties::FILE_NAME
         ),
-        None => Ok(Found::Blank),
+        None => Ok(DirectoryState::Blank),
     }
 }
 
 /// Decides from all directories together.
-fn plan(found: &[Found]) -> anyhow::Result<Plan> {
+fn plan(found: &[DirectoryState]) -> anyhow::Result<Plan> {
     let mut known: Option<&ClusterId> = None;
     let mut lives = false;
     for state in found {
-        let Found::Formatted { identity, has_run } = state else {
+        let DirectoryState::Formatted { identity, has_run } = state else {
             continue;
         };
         lives |= has_run;
@@ -284,7 +284,7 @@ mod tests {
     fn quorum(root: &Path) -> FormatQuorum {
         FormatQuorum {
             seats: [101, 102, 103]
-                .map(|id| Seat {
+                .map(|id| ControllerDirectory {
                     node_id: BrokerId(id),
                     dir: root.join(id.to_string()),
                 })
@@ -379,10 +379,10 @@ mod tests {
 
     #[test]
     fn seats_are_read_and_mistakes_refused() {
-        let seat: Seat = "101=/a=b".parse().expect("well formed");
+        let seat: ControllerDirectory = "101=/a=b".parse().expect("well formed");
         assert_eq!((seat.node_id, seat.dir), (BrokerId(101), PathBuf::from("/a=b")));
         for bad in ["", "101", "101=", "x=/a", "-1=/a"] {
-            assert!(bad.parse::<Seat>().is_err(), "{bad}");
+            assert!(bad.parse::<ControllerDirectory>().is_err(), "{bad}");
         }
     }
 }

@@ -13,7 +13,7 @@ use anyhow::Context;
 use crate::printable::print_line;
 
 /// The retry interval of `--wait`.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Asks a node whether it is ready. Exit code 0: it is; 1: it is not, or cannot be reached.
 #[derive(Debug, clap::Args)]
@@ -47,7 +47,7 @@ impl Healthcheck {
         let (began, wait) = (Instant::now(), Duration::from_millis(self.wait));
         let mut answer = ask(self.address(), path, timeout);
         while !answer.as_deref().is_ok_and(is_yes) && began.elapsed() < wait {
-            thread::sleep(ASK_AGAIN);
+            thread::sleep(RETRY_INTERVAL);
             answer = ask(self.address(), path, timeout);
         }
         let answer = answer.with_context(|| format!("no response from {}", self.address()))?;

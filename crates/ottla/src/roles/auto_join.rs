@@ -16,11 +16,11 @@ use protocol::{
 };
 use tokio::time::{Instant, sleep};
 
-/// How long an addition may take before it is asked for again.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// A question.
-const ANSWER: Duration = Duration::from_secs(10);
-const AGAIN: Duration = Duration::from_secs(1);
+/// How long adding the voter may take before the request is retried.
+const ADD_VOTER_TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout of a single request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Asks until the controller votes. Others reach it at `address`, and `known` may say who is active.
 pub(super) fn join(
@@ -46,10 +46,10 @@ pub(super) fn join(
                 address: address.clone(),
                 node_id: Some(own.node_id.get()),
                 directory_id: directory_id.clone().into(),
-                timeout_ms: PATIENCE.as_millis() as u32,
+                timeout_ms: ADD_VOTER_TIMEOUT.as_millis() as u32,
             };
             let added = controllers
-                .add_voter(request, Instant::now() + PATIENCE + ANSWER)
+                .add_voter(request, Instant::now() + ADD_VOTER_TIMEOUT + REQUEST_TIMEOUT)
                 .await;
             let refused = match added {
                 Ok(added) => added.error.filter(|error| error.code != 0),
@@ -59,7 +59,7 @@ pub(super) fn join(
                 }),
                 Err(error) => {
                     tracing::debug!(%error, "no quorum has accepted this controller yet");
-                    sleep(AGAIN).await;
+                    sleep(RETRY_INTERVAL).await;
                     continue;
                 }
             };
@@ -74,14 +74,14 @@ pub(super) fn join(
             if refused.code == i32::from(ErrorCode::DuplicateVoter.code()) {
                 remove_predecessor(&controllers, own.node_id.get(), &directory_id).await;
             }
-            sleep(AGAIN).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 }
 
 /// Takes out the disk that has this controller's id.
 async fn remove_predecessor(controllers: &ControllerClient, node_id: i32, own: &[u8]) {
-    let deadline = Instant::now() + ANSWER;
+    let deadline = Instant::now() + REQUEST_TIMEOUT;
     let quorum = controllers
         .describe_quorum(DescribeQuorumRequest {}, deadline)
         .await;

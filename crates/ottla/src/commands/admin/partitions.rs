@@ -17,7 +17,7 @@ use super::{Admin, Format, Target, answer, check, failure, lacking_room, or_none
 use crate::printable::eprint_line;
 
 /// The interval between the two samples from which the transfer rate is computed.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Arguments of `ottla partitions`.
 #[derive(Debug, clap::Args)]
@@ -218,7 +218,7 @@ async fn status(mut client: Admin, topics: Vec<String>, format: Format) -> anyho
         "blocked by",
     ]);
     if !before.is_empty() {
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
         let now = answer(client.list_reassignments(request).await)?.reassignments;
         let stuck = stuck_replicas(&mut client).await;
         for moved in now {
@@ -267,7 +267,7 @@ impl Progress {
             .count() as u64;
         let of_bytes = moved.leader_bytes.map(|bytes| bytes * new_copies);
         let copied = moved.copied_bytes.zip(earlier);
-        let rate = copied.map(|(now, earlier)| now.saturating_sub(earlier) / LOOK_AGAIN.as_secs());
+        let rate = copied.map(|(now, earlier)| now.saturating_sub(earlier) / SAMPLE_INTERVAL.as_secs());
         let left = of_bytes
             .zip(moved.copied_bytes)
             .map(|(all, copied)| all.saturating_sub(copied));

@@ -46,7 +46,7 @@ enum Online {
         /// The controller's internal listener, as host:port.
         address: String,
         #[command(flatten)]
-        patience: Patience,
+        catch_up: CatchUpTimeout,
     },
     /// Remove a controller from the quorum, even one that is permanently down. Stop it afterwards.
     #[command(after_help = "Example:\n  ottla quorum remove 103")]
@@ -65,12 +65,12 @@ enum Online {
         /// The new controller's internal listener, as host:port.
         address: String,
         #[command(flatten)]
-        patience: Patience,
+        catch_up: CatchUpTimeout,
     },
 }
 
 #[derive(Debug, clap::Args)]
-struct Patience {
+struct CatchUpTimeout {
     /// How long to wait for the new controller to catch up with the metadata log.
     #[arg(long, value_name = "MS", default_value_t = 30_000)]
     timeout_ms: u32,
@@ -89,8 +89,8 @@ impl Quorum {
                     let asked = client.admin_describe_quorum(AdminDescribeQuorumRequest {}).await;
                     rows(&answer(asked)?).print(format);
                 }
-                Online::Add { address, patience } => {
-                    let added = add(&mut client, &address, &patience).await?;
+                Online::Add { address, catch_up } => {
+                    let added = add(&mut client, &address, &catch_up).await?;
                     check(added.error.as_ref())?;
                     tell_added(&added);
                 }
@@ -98,8 +98,8 @@ impl Quorum {
                 Online::Replace {
                     node,
                     address,
-                    patience,
-                } => replace(&mut client, node, &address, &patience).await?,
+                    catch_up,
+                } => replace(&mut client, node, &address, &catch_up).await?,
             }
             Ok(ExitCode::SUCCESS)
         })
@@ -108,8 +108,8 @@ impl Quorum {
 
 /// Adds the new voter first, so that the voter count never drops. If both have the same node id, the old one is removed
 /// first, because a node id can have only one directory at a time.
-async fn replace(client: &mut Admin, node: i32, address: &str, patience: &Patience) -> anyhow::Result<()> {
-    let mut added = add(client, address, patience).await?;
+async fn replace(client: &mut Admin, node: i32, address: &str, catch_up: &CatchUpTimeout) -> anyhow::Result<()> {
+    let mut added = add(client, address, catch_up).await?;
     let is_taken = |added: &AddControllerResponse| {
         let code = added.error.as_ref().map(|error| error.code);
         code == Some(ErrorCode::DuplicateVoter.code().into())
@@ -120,7 +120,7 @@ async fn replace(client: &mut Admin, node: i32, address: &str, patience: &Patien
             check(added.error.as_ref())?;
         }
         remove(client, node, None).await?;
-        added = add(client, address, patience).await?;
+        added = add(client, address, catch_up).await?;
     }
     check(added.error.as_ref())?;
     if !same_node && added.node_id == Some(node) {
@@ -138,11 +138,11 @@ async fn replace(client: &mut Admin, node: i32, address: &str, patience: &Patien
 async fn add(
     client: &mut Admin,
     address: &str,
-    patience: &Patience,
+    catch_up: &CatchUpTimeout,
 ) -> anyhow::Result<AddControllerResponse> {
     let request = AddControllerRequest {
         address: address.to_owned(),
-        timeout_ms: Some(patience.timeout_ms),
+        timeout_ms: Some(catch_up.timeout_ms),
     };
     answer(client.add_controller(request).await)
 }

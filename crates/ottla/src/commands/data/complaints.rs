@@ -6,18 +6,18 @@ use std::{
 };
 
 /// The minimum interval between identical messages.
-const AGAIN: Duration = Duration::from_secs(10);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// When each message was last printed. Its size is bounded by the number of Kafka error codes.
 #[derive(Debug, Default)]
-pub(super) struct Complaints {
+pub(super) struct ErrorRateLimiter {
     said: HashMap<String, Instant>,
 }
 
-impl Complaints {
+impl ErrorRateLimiter {
     /// Whether to print this message, which is the case unless it was printed recently.
     pub(super) fn is_due(&mut self, sentence: &str, now: Instant) -> bool {
-        let lately = |said: &Instant| now.saturating_duration_since(*said) < AGAIN;
+        let lately = |said: &Instant| now.saturating_duration_since(*said) < REPEAT_INTERVAL;
         if self.said.get(sentence).is_some_and(lately) {
             return false;
         }
@@ -32,11 +32,11 @@ mod tests {
 
     #[test]
     fn the_same_is_said_once_in_a_while() {
-        let mut complaints = Complaints::default();
+        let mut complaints = ErrorRateLimiter::default();
         let now = Instant::now();
         assert!(complaints.is_due("all are down", now));
-        assert!(!complaints.is_due("all are down", now + AGAIN / 2));
-        assert!(complaints.is_due("no such topic", now + AGAIN / 2));
-        assert!(complaints.is_due("all are down", now + AGAIN));
+        assert!(!complaints.is_due("all are down", now + REPEAT_INTERVAL / 2));
+        assert!(complaints.is_due("no such topic", now + REPEAT_INTERVAL / 2));
+        assert!(complaints.is_due("all are down", now + REPEAT_INTERVAL));
     }
 }

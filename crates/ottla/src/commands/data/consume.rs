@@ -16,15 +16,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Client,
-    complaints::Complaints,
+    complaints::ErrorRateLimiter,
     lines::LineFormat,
-    printing::{Commits, Printing, comes_too_early, is_broken_pipe},
+    printing::{Commits, PrintingContext, comes_too_early, is_broken_pipe},
 };
 use crate::printable::eprint_line;
 use crate::roles::signals;
 
 /// The poll timeout, which bounds the delay in noticing a signal.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 /// How often a group's offsets are committed, as Kafka's `auto.commit.interval.ms` has it by default.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -115,8 +115,8 @@ impl Consume {
             .set("group.id", "ottla-consume")
             .set("enable.auto.commit", "false")
             .set("enable.partition.eof", "true");
-        let consumer: BaseConsumer<Printing> = config
-            .create_with_context(Printing::new(self.format.clone(), Commits::None))
+        let consumer: BaseConsumer<PrintingContext> = config
+            .create_with_context(PrintingContext::new(self.format.clone(), Commits::None))
             .context("cannot make a consumer")?;
         // The library asks for its first token by an event, and connects once it has one. Nothing is assigned yet.
         drop(consumer.poll(Duration::ZERO));
@@ -145,8 +145,8 @@ impl Consume {
             let reset = if self.from_beginning { "earliest" } else { "latest" };
             config.set("auto.offset.reset", reset);
         }
-        let consumer: BaseConsumer<Printing> = config
-            .create_with_context(Printing::new(self.format.clone(), commits))
+        let consumer: BaseConsumer<PrintingContext> = config
+            .create_with_context(PrintingContext::new(self.format.clone(), commits))
             .context("cannot make a consumer")?;
         let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
         consumer.subscribe(&topics).context("cannot subscribe")?;
@@ -175,7 +175,7 @@ impl Consume {
         }
     }
 
-    fn partitions(&self, consumer: &BaseConsumer<Printing>, topic: &str) -> anyhow::Result<Vec<i32>> {
+    fn partitions(&self, consumer: &BaseConsumer<PrintingContext>, topic: &str) -> anyhow::Result<Vec<i32>> {
         let metadata = consumer
             .fetch_metadata(Some(topic), Duration::from_secs(30))
             .with_context(|| {
@@ -209,9 +209,9 @@ impl Consume {
     }
 
     /// Prints records until the limit is reached or `stop` is cancelled, then commits their offsets.
-    fn print(&self, consumer: &BaseConsumer<Printing>, stop: &CancellationToken) -> anyhow::Result<()> {
+    fn print(&self, consumer: &BaseConsumer<PrintingContext>, stop: &CancellationToken) -> anyhow::Result<()> {
         let printing = consumer.context();
-        let mut complaints = Complaints::default();
+        let mut complaints = ErrorRateLimiter::default();
         let mut committed = Instant::now();
         let mut printed = 0_u64;
         while self.count.is_none_or(|count| printed < count) && !stop.is_cancelled() {
@@ -229,7 +229,7 @@ impl Consume {
                 }
                 committed = Instant::now();
             }
-            match consumer.poll(LOOK) {
+            match consumer.poll(POLL_TIMEOUT) {
                 None => {
                     printing.flush()?;
                     if self.exit && printing.has_joined() && printing.is_done(consumer)? {
@@ -265,11 +265,11 @@ impl Consume {
 
 /// Commits the printed offsets before the member leaves. During a rebalance it waits for librdkafka to finish
 /// rejoining.
-fn commit_at_last(consumer: &BaseConsumer<Printing>) -> anyhow::Result<()> {
+fn commit_at_last(consumer: &BaseConsumer<PrintingContext>) -> anyhow::Result<()> {
     let deadline = Instant::now() + LAST_COMMIT;
     loop {
         match consumer.context().commit(consumer) {
-            Err(error) if comes_too_early(&error) && Instant::now() < deadline => thread::sleep(LOOK),
+            Err(error) if comes_too_early(&error) && Instant::now() < deadline => thread::sleep(POLL_TIMEOUT),
             committed => return committed.context("cannot commit the offsets of the printed records"),
         }
     }

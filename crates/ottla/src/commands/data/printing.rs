@@ -40,7 +40,7 @@ pub(super) enum Commits {
 
 /// The consumer context that prints records and handles librdkafka's rebalance callbacks.
 #[derive(Debug)]
-pub(super) struct Printing {
+pub(super) struct PrintingContext {
     format: LineFormat,
     commits: Commits,
     /// Whether this member has received an assignment.
@@ -53,19 +53,19 @@ struct Printed {
     out: BufWriter<Stdout>,
     to_terminal: bool,
     line: Vec<u8>,
-    reached: Reached,
+    reached: ReadPositions,
 }
 
 /// The read positions of the partitions.
 #[derive(Debug, Default)]
-struct Reached {
+struct ReadPositions {
     /// The offset after the last record that was printed and is not committed, by topic and partition.
     next: BTreeMap<String, BTreeMap<i32, i64>>,
     /// The partitions that are at their end. Only used when a single topic is consumed.
     at_end: BTreeSet<i32>,
 }
 
-impl Printing {
+impl PrintingContext {
     pub(super) fn new(format: LineFormat, commits: Commits) -> Self {
         let stdout = io::stdout();
         Self {
@@ -76,7 +76,7 @@ impl Printing {
                 to_terminal: stdout.is_terminal(),
                 out: BufWriter::new(stdout),
                 line: Vec::new(),
-                reached: Reached::default(),
+                reached: ReadPositions::default(),
             }),
         }
     }
@@ -172,7 +172,7 @@ impl Printed {
     }
 }
 
-impl Reached {
+impl ReadPositions {
     fn printed(&mut self, topic: &str, partition: i32, next: i64) {
         match self.next.get_mut(topic) {
             Some(partitions) => {
@@ -235,7 +235,7 @@ pub(super) fn is_broken_pipe(error: &anyhow::Error) -> bool {
         .any(|cause| cause.downcast_ref::<io::Error>().is_some_and(of_pipe))
 }
 
-impl ClientContext for Printing {
+impl ClientContext for PrintingContext {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
     fn generate_oauth_token(&self, file: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
@@ -243,7 +243,7 @@ impl ClientContext for Printing {
     }
 }
 
-impl ConsumerContext for Printing {
+impl ConsumerContext for PrintingContext {
     /// Commits before partitions are revoked, so that their next owner resumes where this member stopped.
     fn pre_rebalance(&self, consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         if let Rebalance::Revoke(revoked) = rebalance {
@@ -271,7 +271,7 @@ mod tests {
     use super::*;
 
     /// Partitions, and the offsets to commit for them.
-    fn offsets(reached: &Reached) -> Vec<(i32, i64)> {
+    fn offsets(reached: &ReadPositions) -> Vec<(i32, i64)> {
         let offsets = reached.offsets().expect("offsets");
         let elements = offsets.elements();
         let pairs = elements.iter().filter_map(|element| match element.offset() {
@@ -299,7 +299,7 @@ mod tests {
 
     #[test]
     fn only_what_is_given_up_is_forgotten() {
-        let mut reached = Reached::default();
+        let mut reached = ReadPositions::default();
         for partition in 0..3 {
             reached.printed("orders", partition, 10);
             reached.at_end.insert(partition);

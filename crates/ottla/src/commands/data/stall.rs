@@ -11,14 +11,14 @@ use crate::commands::admin::{Target, full_disks_of_leaders};
 use crate::printable::eprint_line;
 
 /// The time without an acknowledgement after which the warning is printed.
-const SILENT: Duration = Duration::from_secs(3);
+const STALL_THRESHOLD: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
 /// Watches the counts until it has printed a warning or the process exits.
 pub(super) fn watch(counts: Arc<Counts>, target: Target, topic: String, partition: Option<i32>) {
     thread::spawn(move || {
         let (mut settled, mut since) = (0, Instant::now());
-        while since.elapsed() < SILENT {
+        while since.elapsed() < STALL_THRESHOLD {
             thread::sleep(LOOK_AGAIN);
             let now = counts.settled();
             if now != settled || now == counts.sent() {
@@ -27,7 +27,7 @@ pub(super) fn watch(counts: Arc<Counts>, target: Target, topic: String, partitio
         }
         // A user who is not authorized to query the reason still gets the warning.
         let full = full_disks_of_leaders(&target, &topic, partition).unwrap_or_default();
-        let silence = format!("nothing was acknowledged for {} s; retrying", SILENT.as_secs());
+        let silence = format!("nothing was acknowledged for {} s; retrying", STALL_THRESHOLD.as_secs());
         let told: Vec<String> = [silence].into_iter().chain(full).collect();
         eprint_line!("ottla: {}", told.join("; "));
     });

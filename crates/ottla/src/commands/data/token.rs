@@ -13,13 +13,13 @@ pub(super) const FILE_PROPERTY: &str = "sasl.oauthbearer.config";
 
 /// The token lifetime reported to librdkafka, which refreshes before it ends. The broker reports the real session
 /// expiry.
-const READ_AGAIN: Duration = Duration::from_secs(30);
+const TOKEN_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The token that is in the file now.
 pub(super) fn read(file: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
     let file = file.ok_or("sasl.oauthbearer.token.endpoint.url must name a file with a token: file:/…")?;
     let token = fs::read_to_string(file).map_err(|error| format!("cannot read {file}: {error}"))?;
-    let until = SystemTime::now().duration_since(UNIX_EPOCH)? + READ_AGAIN;
+    let until = SystemTime::now().duration_since(UNIX_EPOCH)? + TOKEN_LIFETIME;
     Ok(OAuthToken {
         token: token.trim().to_owned(),
         // For the library's own log: the broker takes the name from the token.

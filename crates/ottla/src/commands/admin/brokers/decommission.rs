@@ -14,7 +14,7 @@ use crate::commands::admin::balance::{stuck_lines, stuck_replicas};
 use crate::printable::print_line;
 
 /// The interval between progress checks.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts draining the broker if the other brokers have room for its replicas.
 pub(super) async fn drain(client: &mut Admin, id: i32) -> anyhow::Result<()> {
@@ -83,7 +83,7 @@ pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<E
             print_line!("{line}");
         }
         explained = lines;
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     if find(&mut client, id).await?.is_some_and(|broker| !broker.fenced) {
         answer(
@@ -94,7 +94,7 @@ pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<E
         print_line!("broker {id} is empty, and is shutting down");
     }
     while find(&mut client, id).await?.is_some_and(|broker| !broker.fenced) {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let request = AdminUnregisterBrokerRequest { broker_id: id };
     check(

@@ -15,7 +15,7 @@ use super::{Admin, Format, Target, answer, assigned, failure, incomplete, or_non
 use crate::printable::eprint_line;
 
 /// The number of groups described concurrently. Each request takes seconds while a partition has no leader.
-const AT_A_TIME: usize = 32;
+const MAX_CONCURRENT_REQUESTS: usize = 32;
 
 /// Arguments of `ottla groups`.
 #[derive(Debug, clap::Args)]
@@ -148,7 +148,7 @@ async fn describe(
 ) -> anyhow::Result<(Vec<DescribeGroupResponse>, ExitCode)> {
     let mut found = Vec::with_capacity(groups.len());
     let mut code = ExitCode::SUCCESS;
-    for some in groups.chunks(AT_A_TIME) {
+    for some in groups.chunks(MAX_CONCURRENT_REQUESTS) {
         let asked: Vec<_> = some
             .iter()
             .map(|group_id| {

@@ -19,7 +19,7 @@ pub(super) struct ResetOffsets {
     #[arg(long = "topic", value_name = "TOPIC[:PARTITIONS]")]
     topics: Vec<String>,
     #[command(flatten)]
-    to: Where,
+    to: ResetTarget,
     /// Stop at the last stable offset, so that `read_committed` consumers skip no part of an open transaction.
     #[arg(long)]
     read_committed: bool,
@@ -33,7 +33,7 @@ pub(super) struct ResetOffsets {
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
-struct Where {
+struct ResetTarget {
     /// To the earliest offset.
     #[arg(long)]
     to_earliest: bool,

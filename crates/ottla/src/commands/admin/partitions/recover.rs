@@ -32,7 +32,7 @@ pub(super) struct Recover {
 
 /// A replica's state, as reported by its broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Found {
+enum ReplicaState {
     /// Its log: the epoch of the last record (even if that was deleted), where it begins, and where it ends.
     Log {
         last_epoch: Option<i32>,
@@ -47,10 +47,10 @@ enum Found {
 
 /// A leaderless partition and the state of its replicas.
 #[derive(Debug)]
-struct Case {
+struct LeaderlessPartition {
     topic: String,
     description: PartitionDescription,
-    replicas: Vec<(i32, Found)>,
+    replicas: Vec<(i32, ReplicaState)>,
     /// The broker that gets an empty replica, if every replica's broker is down.
     substitute: Option<i32>,
 }
@@ -97,7 +97,7 @@ impl Recover {
     }
 
     /// The selected partitions that have no leader, with the state of their replicas.
-    async fn leaderless(&self, client: &mut Admin) -> anyhow::Result<Vec<Case>> {
+    async fn leaderless(&self, client: &mut Admin) -> anyhow::Result<Vec<LeaderlessPartition>> {
         let request = DescribeTopicsRequest {
             names: self.topic.iter().cloned().collect(),
         };
@@ -112,7 +112,7 @@ impl Recover {
                 found.leader < 0 && self.partition.is_none_or(|wanted| wanted == found.partition)
             };
             let meant = topic.partitions.into_iter().filter(is_meant);
-            cases.extend(meant.map(|description| Case {
+            cases.extend(meant.map(|description| LeaderlessPartition {
                 topic: topic.name.clone(),
                 description,
                 replicas: Vec::new(),
@@ -137,7 +137,7 @@ impl Recover {
 
 /// Spreads the partitions whose brokers are all fenced or unregistered over the running brokers, emptiest first. A broker
 /// that is running but did not respond may have records, so its partitions get no substitute.
-fn choose_substitutes(cases: &mut [Case], mut brokers: Vec<BrokerNode>, drained: &[i32]) {
+fn choose_substitutes(cases: &mut [LeaderlessPartition], mut brokers: Vec<BrokerNode>, drained: &[i32]) {
     brokers.retain(|broker| !broker.fenced);
     for case in cases.iter_mut().filter(|case| case.choice().is_none()) {
         if brokers
@@ -157,7 +157,7 @@ fn choose_substitutes(cases: &mut [Case], mut brokers: Vec<BrokerNode>, drained:
 }
 
 /// Asks each broker once for all its replicas.
-async fn look_at_replicas(client: &mut Admin, cases: &mut [Case]) {
+async fn look_at_replicas(client: &mut Admin, cases: &mut [LeaderlessPartition]) {
     let mut asked: BTreeMap<i32, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
     for case in cases.iter() {
         for &broker in &case.description.replicas {
@@ -192,45 +192,45 @@ async fn look_at_replicas(client: &mut Admin, cases: &mut [Case]) {
     }
 }
 
-fn found(told: &Result<Vec<ReplicaSize>, String>, topic: &str, partition: i32) -> Found {
+fn found(told: &Result<Vec<ReplicaSize>, String>, topic: &str, partition: i32) -> ReplicaState {
     let sizes = match told {
         Ok(sizes) => sizes,
-        Err(why) => return Found::Silent(why.clone()),
+        Err(why) => return ReplicaState::Silent(why.clone()),
     };
     let replica = sizes
         .iter()
         .find(|size| size.topic == topic && size.partition == partition);
     match replica.map(|replica| replica.log_start_offset.zip(replica.log_end_offset)) {
-        Some(Some((start, end))) => Found::Log {
+        Some(Some((start, end))) => ReplicaState::Log {
             last_epoch: replica.and_then(|replica| replica.last_epoch),
             start,
             end,
         },
         Some(None) => {
-            Found::Silent("it runs an older release that does not report its log end offset".to_owned())
+            ReplicaState::Silent("it runs an older release that does not report its log end offset".to_owned())
         }
-        None => Found::Nothing,
+        None => ReplicaState::Nothing,
     }
 }
 
-impl Case {
+impl LeaderlessPartition {
     /// Who is to lead: the log of the latest epoch, and of those the longest. A longer one of an earlier epoch has at its end
     /// what was never acknowledged, or was given up before. Where no broker has a log, one begins anew.
     ///
     /// A log that retention has emptied competes by the epoch of its last deleted record: electing a stale log instead
     /// would bring deleted records back and reuse offsets. If that epoch is unknown, a log with records wins.
-    fn choice(&self) -> Option<(i32, &Found)> {
-        let rank = |found: &Found| match found {
-            Found::Log { last_epoch, end, .. } => Some((1, last_epoch.unwrap_or(-1), *end)),
-            Found::Nothing => Some((0, -1, 0)),
-            Found::Silent(_) => None,
+    fn choice(&self) -> Option<(i32, &ReplicaState)> {
+        let rank = |found: &ReplicaState| match found {
+            ReplicaState::Log { last_epoch, end, .. } => Some((1, last_epoch.unwrap_or(-1), *end)),
+            ReplicaState::Nothing => Some((0, -1, 0)),
+            ReplicaState::Silent(_) => None,
         };
         // Ties go to the first replica, because replicas are in preferred leader order.
         let ranked = self.replicas.iter().rev();
         let ranked = ranked.filter_map(|(broker, found)| Some((rank(found)?, *broker, found)));
         let best = ranked.max_by_key(|(rank, ..)| *rank);
         let best = best.map(|(_, broker, found)| (broker, found));
-        best.or_else(|| self.substitute.map(|broker| (broker, &Found::Nothing)))
+        best.or_else(|| self.substitute.map(|broker| (broker, &ReplicaState::Nothing)))
     }
 
     /// Describes the replicas and the possible data loss.
@@ -242,17 +242,17 @@ impl Case {
         )];
         for (broker, found) in &self.replicas {
             let log = match found {
-                Found::Log {
+                ReplicaState::Log {
                     last_epoch: Some(epoch),
                     start,
                     end,
                 } if start == end => {
                     format!("an empty log that ends at offset {end}, in leader epoch {epoch}")
                 }
-                Found::Log { start, end, .. } if start == end => {
+                ReplicaState::Log { start, end, .. } if start == end => {
                     format!("an empty log that ends at offset {end}")
                 }
-                Found::Log {
+                ReplicaState::Log {
                     last_epoch,
                     start,
                     end,
@@ -261,17 +261,17 @@ impl Case {
                     end - 1,
                     last_epoch.unwrap_or(-1)
                 ),
-                Found::Nothing => "no log".to_owned(),
-                Found::Silent(why) => {
+                ReplicaState::Nothing => "no log".to_owned(),
+                ReplicaState::Silent(why) => {
                     let named = format!("broker {broker} ");
                     why.strip_prefix(&named).unwrap_or(why).to_owned()
                 }
             };
             let everything = match found {
                 _ if !self.description.elr.contains(broker) => "",
-                Found::Silent(_) => "; has every acknowledged record",
+                ReplicaState::Silent(_) => "; has every acknowledged record",
                 // It would lead otherwise.
-                Found::Log { .. } | Found::Nothing => {
+                ReplicaState::Log { .. } | ReplicaState::Nothing => {
                     "; its disk with every acknowledged record is missing"
                 }
             };
@@ -285,7 +285,7 @@ impl Case {
         let silent: Vec<String> = self
             .replicas
             .iter()
-            .filter(|(_, found)| matches!(found, Found::Silent(_)))
+            .filter(|(_, found)| matches!(found, ReplicaState::Silent(_)))
             .map(|(broker, _)| broker.to_string())
             .collect();
         let lost = match choice {
@@ -313,16 +313,16 @@ impl Case {
 mod tests {
     use super::*;
 
-    fn log(last_epoch: i32, end: i64) -> Found {
-        Found::Log {
+    fn log(last_epoch: i32, end: i64) -> ReplicaState {
+        ReplicaState::Log {
             last_epoch: Some(last_epoch),
             start: 0,
             end,
         }
     }
 
-    fn case(replicas: Vec<(i32, Found)>) -> Case {
-        Case {
+    fn case(replicas: Vec<(i32, ReplicaState)>) -> LeaderlessPartition {
+        LeaderlessPartition {
             topic: "orders".to_owned(),
             description: PartitionDescription {
                 elr: vec![1],
@@ -336,7 +336,7 @@ mod tests {
     #[test]
     fn partitions_whose_brokers_are_all_down_are_spread_over_the_others() {
         let only_on = |broker| {
-            let mut case = case(vec![(broker, Found::Silent("refused".to_owned()))]);
+            let mut case = case(vec![(broker, ReplicaState::Silent("refused".to_owned()))]);
             case.description.replicas = vec![broker];
             case
         };
@@ -365,13 +365,13 @@ mod tests {
         );
     }
 
-    fn leader(replicas: Vec<(i32, Found)>) -> Option<i32> {
+    fn leader(replicas: Vec<(i32, ReplicaState)>) -> Option<i32> {
         case(replicas).choice().map(|(leader, _)| leader)
     }
 
     #[test]
     fn the_latest_epoch_comes_before_the_longest_log() {
-        let silent = || Found::Silent("refused".to_owned());
+        let silent = || ReplicaState::Silent("refused".to_owned());
         assert_eq!(
             leader(vec![(1, silent()), (2, log(3, 90)), (3, log(4, 50))]),
             Some(3)
@@ -385,14 +385,14 @@ mod tests {
             Some(3),
             "the preferred one"
         );
-        assert_eq!(leader(vec![(1, Found::Nothing), (2, log(0, 1))]), Some(2));
-        assert_eq!(leader(vec![(1, silent()), (2, Found::Nothing)]), Some(2));
+        assert_eq!(leader(vec![(1, ReplicaState::Nothing), (2, log(0, 1))]), Some(2));
+        assert_eq!(leader(vec![(1, silent()), (2, ReplicaState::Nothing)]), Some(2));
         assert_eq!(leader(vec![(1, silent())]), None);
     }
 
     #[test]
     fn an_emptied_log_ranks_by_its_last_deleted_record() {
-        let emptied = |last_epoch| Found::Log {
+        let emptied = |last_epoch| ReplicaState::Log {
             last_epoch,
             start: 1000,
             end: 1000,
@@ -418,7 +418,7 @@ mod tests {
             "{older}"
         );
         let case = case(vec![
-            (1, Found::Silent("broker 1 does not answer: refused".to_owned())),
+            (1, ReplicaState::Silent("broker 1 does not answer: refused".to_owned())),
             (2, log(3, 42)),
         ]);
         let told = case.tell();
