@@ -1,4 +1,4 @@
-//! Where log lines go: standard error, in UTC, as `OTTLA_LOG` says (default `info`).
+//! Logging setup: standard error, UTC timestamps, filtered by `OTTLA_LOG` (default `info`).
 
 use std::io::IsTerminal;
 

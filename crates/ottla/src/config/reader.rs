@@ -8,10 +8,10 @@ use security::Secret;
 
 use super::Properties;
 
-/// Reads a node's keys, or those of one listener, whose own values go before the node's.
+/// Reads a node's keys, or a listener's keys. A listener's own values take precedence over the node's.
 pub(super) struct Reader<'a> {
     properties: &'a Properties,
-    /// What may stand before a key, the nearest first.
+    /// The key prefixes to try, most specific first.
     prefixes: Vec<String>,
 }
 
@@ -27,7 +27,7 @@ impl<'a> Reader<'a> {
         &self.properties.values
     }
 
-    /// Reads as the listener of this name does.
+    /// A reader for the named listener.
     pub(super) fn of_listener(&self, name: &str) -> Self {
         let prefixes = vec![listener_prefix(name), String::new()];
         Self { prefixes, ..*self }
@@ -39,7 +39,7 @@ impl<'a> Reader<'a> {
         Self { prefixes, ..*self }
     }
 
-    /// Reads as a mechanism of the listener does.
+    /// A reader for one SASL mechanism of the listener.
     pub(super) fn of_mechanism(&self, name: &str) -> Self {
         let name = name.to_ascii_lowercase();
         let both = |prefix: &String| [format!("{prefix}{name}."), prefix.clone()];
@@ -66,7 +66,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// The key as an error calls it: as it was set, or by its plain name.
+    /// The key's name for error messages: with the prefix under which it was set, or else without one.
     pub(super) fn called(&self, key: &str) -> String {
         self.found(key).map_or_else(|| key.to_owned(), |(key, _)| key)
     }
@@ -75,7 +75,7 @@ impl<'a> Reader<'a> {
         self.found(key).map(|(_, value)| value)
     }
 
-    /// A password, a key, or what else is shown nowhere.
+    /// A password, private key or other secret value.
     pub(super) fn secret(&self, key: &str) -> Option<&'a Secret> {
         let (key, _) = self.found(key)?;
         self.properties.secrets.get(&key)
@@ -101,7 +101,7 @@ impl<'a> Reader<'a> {
 
     /// A time for which −1 stands for "never".
     pub(super) fn millis_or_never(&self, key: &str) -> anyhow::Result<Duration> {
-        /// Longer than a process runs, and within what clocks can add.
+        /// Longer than any process runs, but small enough to add to a clock without overflow.
         const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
         let millis: i64 = self.number(key)?;
         Ok(u64::try_from(millis).map_or(NEVER, |millis| Duration::from_millis(millis).min(NEVER)))

@@ -11,7 +11,7 @@ use security::{
 
 use super::reader::Reader;
 
-/// What the listener that `reader` is for is told.
+/// Reads the SASL settings of `reader`'s listener.
 pub(super) fn sasl(reader: &Reader<'_>) -> anyhow::Result<SaslSettings> {
     let mechanisms = mechanisms(reader)?;
     let plain_users = if mechanisms.contains(&Mechanism::Plain) {
@@ -53,7 +53,7 @@ fn mechanisms(reader: &Reader<'_>) -> anyhow::Result<Vec<Mechanism>> {
     Ok(mechanisms)
 }
 
-/// The users that are written down for PLAIN. Like Kafka, only a key that names the mechanism is read.
+/// The users configured for PLAIN. As in Kafka, only a key with the mechanism prefix is read.
 fn plain_users(reader: &Reader<'_>) -> anyhow::Result<Option<BTreeMap<String, Secret>>> {
     let reader = reader.only_of_mechanism(Mechanism::Plain.name());
     let key = "sasl.jaas.config";
@@ -70,7 +70,7 @@ fn plain_users(reader: &Reader<'_>) -> anyhow::Result<Option<BTreeMap<String, Se
     Ok(Some(module.users()))
 }
 
-/// One time holds for a listener, so its mechanisms must agree.
+/// A listener has a single reauthentication interval, so all its mechanisms must agree on it.
 fn max_reauth(reader: &Reader<'_>, mechanisms: &[Mechanism]) -> anyhow::Result<Option<Duration>> {
     let key = "connections.max.reauth.ms";
     let of = |mechanism: &Mechanism| reader.of_mechanism(mechanism.name()).millis(key);

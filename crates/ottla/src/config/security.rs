@@ -1,4 +1,4 @@
-//! How client listeners are protected, and who decides what clients may do.
+//! The security settings of listeners, and the authorizer.
 
 use anyhow::{Context, bail, ensure};
 use broker::config::{ListenerConfig, SecurityProtocol};
@@ -10,7 +10,7 @@ use security::{
 
 use super::{listeners::Listener, listeners::ProtocolMap, reader::Reader, sasl::sasl, tls};
 
-/// Java's names of the authorizer whose rules are Ottla's.
+/// The Java class name of the Kafka authorizer whose rules Ottla implements.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// One client port, with the keys that its protocol needs.
@@ -23,7 +23,7 @@ pub(super) fn client_listener(
     let protocol = protocols.of_clients(&name);
     let reader = reader.of_listener(&name);
     let tls = if protocol.has_tls() {
-        // Clients that log in are asked for a certificate only where the listener itself says so.
+        // SASL clients are asked for a certificate only if the listener's own setting requires it.
         let asks = if protocol.has_sasl() {
             reader.own()
         } else {
@@ -32,7 +32,7 @@ pub(super) fn client_listener(
         let client_auth = tls::client_auth(&asks)?;
         let mut tls = tls::tls(&reader, client_auth).with_context(|| format!("listener {name}"))?;
         if protocol.has_sasl() {
-            // Whoever logs in is who it logs in as, whatever its certificate says.
+            // A SASL client's principal comes from its login, not from its certificate.
             "DEFAULT".clone_into(&mut tls.principal_rules);
         }
         Some(tls)
@@ -53,9 +53,9 @@ pub(super) fn client_listener(
     })
 }
 
-/// The certificates by which nodes know each other, where the internal `listeners` of this one have TLS.
+/// The certificates with which nodes authenticate each other, if this node's internal `listeners` use TLS.
 ///
-/// A process with both roles has one certificate, so that its listeners must agree.
+/// A process with both roles has one certificate, so its listeners must agree.
 pub(super) fn node_tls(
     reader: &Reader<'_>,
     listeners: &[String],
@@ -108,7 +108,7 @@ pub(super) fn node_tls(
     }))
 }
 
-/// The rules by which ACLs are judged; `None` where everybody may do everything.
+/// The authorizer's settings, or `None` if authorization is disabled.
 pub(super) fn authorizer(reader: &Reader<'_>) -> anyhow::Result<Option<Authorizer>> {
     let key = "authorizer.class.name";
     let Some(class) = reader.text(key).map(|class| class.trim()) else {

@@ -10,7 +10,7 @@ use security::{
 
 use super::reader::Reader;
 
-/// What the listener that `reader` is for is told. `own` reads what is set for it alone.
+/// Reads the TLS settings of `reader`'s listener. `own` reads only the keys set for that listener.
 pub(super) fn tls(reader: &Reader<'_>, client_auth: ClientAuth) -> anyhow::Result<TlsSettings> {
     let trust = trust_store(reader)?;
     ensure!(
@@ -106,7 +106,7 @@ fn trust_store(reader: &Reader<'_>) -> anyhow::Result<Option<TrustStore>> {
     }
 }
 
-/// Stores must be PEM, which has no password. Kafka's default is JKS, so the type has to be said.
+/// Stores must be PEM, which has no password. Kafka's default is JKS, so the type must be set explicitly.
 fn check_store(reader: &Reader<'_>, store: &str, location: Option<&Path>) -> anyhow::Result<()> {
     let (kind, password) = (format!("ssl.{store}.type"), format!("ssl.{store}.password"));
     let given = reader.or_default(&kind)?;

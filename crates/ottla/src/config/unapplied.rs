@@ -1,4 +1,4 @@
-//! Makes sure that a security setting is applied or rejected, and never ignored without a word.
+//! Ensures that a security setting is either applied or rejected, never silently ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! `controller.quorum.auto.join.enable`: a controller that is in no quorum has itself added to the one that it finds. Once:
-//! one that is removed later stays so until its next start.
+//! `controller.quorum.auto.join.enable`: a controller that is not in a quorum asks to join the one that it finds. It
+//! does so once per start, so a controller that is removed later stays out until it restarts.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,7 +22,8 @@ const ADD_VOTER_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Asks until the controller votes. Others reach it at `address`, and `known` may say who is active.
+/// Retries until this controller is a voter. `address` is its advertised address, and `known` helps find the active
+/// controller.
 pub(super) fn join(
     handle: &ControllerHandle,
     address: String,
@@ -79,7 +80,7 @@ pub(super) fn join(
     }
 }
 
-/// Takes out the disk that has this controller's id.
+/// Removes the voter that has this controller's node id but another directory id.
 async fn remove_predecessor(controllers: &ControllerClient, node_id: i32, own: &[u8]) {
     let deadline = Instant::now() + REQUEST_TIMEOUT;
     let quorum = controllers

@@ -129,7 +129,7 @@ pub(super) async fn start(
 }
 
 impl RunningController {
-    /// Ends when the controller's Raft has stopped for good.
+    /// Resolves when the controller's Raft node has stopped permanently.
     pub(super) async fn failed(&self) -> anyhow::Error {
         let mut active = self.handle.active();
         match active.wait_for(|view| view.failed.is_some()).await {
@@ -141,7 +141,7 @@ impl RunningController {
         }
     }
 
-    /// Waits for the end of a controller that was told to stop; its port ends last.
+    /// Waits for a stopping controller to finish. Its listener closes last.
     pub(super) async fn stopped(self) {
         self.handle.stopped().await;
         self.stop_port.cancel();

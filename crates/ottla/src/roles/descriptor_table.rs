@@ -3,7 +3,7 @@
 //! Linux doubles the table when it is full. In a process with threads, whoever opens or accepts then waits for an RCU grace
 //! period: each time, a burst of connections holds up a worker and its clients for tens of milliseconds. The table never shrinks.
 
-/// One MiB of the kernel's memory.
+/// The largest table to reserve, which takes one MiB of kernel memory.
 const MOST: u64 = 1 << 17;
 
 /// Makes room for `limit` descriptors, by opening the last of them for a moment. Before the first thread it does not wait.

@@ -1,5 +1,5 @@
-//! Starts the roles of a node, keeps them until they are told to end, and ends them in order: the
-//! broker first, because its controlled shutdown needs a controller.
+//! Starts a node's roles, runs them until shutdown, and stops them in order. The broker stops first, because its
+//! controlled shutdown needs a controller.
 
 mod auto_join;
 mod controller;
@@ -17,7 +17,7 @@ use transport::NodeTls;
 
 use crate::config::NodeConfig;
 
-/// Runs the node until a signal or its own end. The exit code is 0 after an orderly end.
+/// Runs the node until a signal arrives or the node stops. The exit code is 0 after a clean shutdown.
 pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
     for key in &node.properties.without_effect {
         tracing::warn!(key, "this Kafka configuration key has no effect in Ottla");

@@ -1,4 +1,4 @@
-//! A controller without a quorum says so, every few seconds, and what it waits for.
+//! Logs every few seconds that a controller has no quorum, and why.
 
 use std::time::Duration;
 
@@ -11,12 +11,11 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// From the loss of the active controller to the first line, and from line to line: an election takes
-/// less.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(5);
+/// The delay before the first warning, and between warnings. An election takes less time than this.
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Watches who is active until `stop`, or until the controller has ended. The controller may say why it takes no part,
-/// where it knows more than that there is no majority. `configured` are the voters of the configuration.
+/// Watches the active controller until `stop` or until this controller ends. The controller may supply a more specific
+/// reason than a missing majority. `configured` lists the voters in the configuration.
 pub(super) fn watch(
     controller: &ControllerHandle,
     configured: Vec<ControllerVoter>,
@@ -38,7 +37,7 @@ async fn complain(
     configured: Vec<ControllerVoter>,
     stop: CancellationToken,
 ) {
-    // As the log says; a blank controller has only the configuration.
+    // The voters come from the log. A controller without a log has only the configuration.
     let names = || {
         let voters = voters.borrow();
         let logged = voters
@@ -50,12 +49,12 @@ async fn complain(
             .map(|voter| format!("{}@{}", voter.id, voter.address));
         logged.chain(configured).collect::<Vec<_>>().join(",")
     };
-    // `None` while somebody is active.
+    // `None` while there is an active controller.
     let mut complain_at = None;
     let mut complained = false;
     loop {
         if active.borrow_and_update().active.is_none() {
-            complain_at.get_or_insert_with(|| Instant::now() + COMPLAIN_EVERY);
+            complain_at.get_or_insert_with(|| Instant::now() + WARNING_INTERVAL);
         } else {
             complain_at = None;
             if complained {

@@ -1,11 +1,11 @@
-//! SIGTERM and SIGINT: the first asks for an orderly end, the second ends the process at once.
+//! SIGTERM and SIGINT: the first starts a graceful shutdown, and the second exits immediately.
 
 use anyhow::Context;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// Exit code of a process that was told twice, as shells count a death by SIGTERM.
-const TOLD_TWICE: i32 = 128 + 15;
+/// The exit code after a second signal, which shells use for termination by SIGTERM.
+const FORCED_EXIT_CODE: i32 = 128 + 15;
 
 /// Cancelled by the first signal.
 pub(crate) fn watch() -> anyhow::Result<CancellationToken> {
@@ -21,7 +21,7 @@ pub(crate) fn watch() -> anyhow::Result<CancellationToken> {
             }
             if told_before {
                 tracing::warn!("received a second signal; exiting immediately");
-                std::process::exit(TOLD_TWICE);
+                std::process::exit(FORCED_EXIT_CODE);
             }
             tracing::info!("told to end: ending in order");
             first.cancel();

@@ -12,14 +12,14 @@ use crate::printable::eprint_line;
 
 /// The time without an acknowledgement after which the warning is printed.
 const STALL_THRESHOLD: Duration = Duration::from_secs(3);
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Watches the counts until it has printed a warning or the process exits.
 pub(super) fn watch(counts: Arc<Counts>, target: Target, topic: String, partition: Option<i32>) {
     thread::spawn(move || {
         let (mut settled, mut since) = (0, Instant::now());
         while since.elapsed() < STALL_THRESHOLD {
-            thread::sleep(LOOK_AGAIN);
+            thread::sleep(POLL_INTERVAL);
             let now = counts.settled();
             if now != settled || now == counts.sent() {
                 (settled, since) = (now, Instant::now());
