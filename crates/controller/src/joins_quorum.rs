@@ -1,6 +1,6 @@
-//! Whether a blank controller may found a quorum. `ottla format --no-initial-controllers` leaves a file beside the metadata
-//! log of one that may not: its list of voters may name nobody else, and it would begin a cluster of its own under the
-//! id of the one that it is to help.
+//! Whether a blank controller may bootstrap a quorum. `ottla format --no-initial-controllers` forbids it with a marker
+//! file beside the metadata log. Without the marker, a controller whose voter list names only itself would start a
+//! separate cluster with the id of the cluster that it should join.
 
 use std::io;
 use std::path::Path;
@@ -8,24 +8,24 @@ use std::path::Path;
 /// The file's name within the directory of the metadata log.
 const FILE_NAME: &str = "joins-quorum";
 
-/// How the quorum of a blank controller begins.
+/// Whether a blank controller may bootstrap a quorum or must join one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Birth {
-    /// With all of its voters, where nobody has a log yet.
+    /// It may bootstrap a quorum with all of its voters, if none of them has a log yet.
     MayFound,
-    /// It is there already.
+    /// It must join an existing quorum.
     Joins,
 }
 
 impl Birth {
-    /// What was left in a formatted directory. Blocking.
+    /// Reads the mode from a formatted directory. This blocks on file I/O.
     pub(crate) fn load(dir: &Path) -> io::Result<Self> {
         let joins = dir.join(FILE_NAME).try_exists()?;
         Ok(if joins { Self::Joins } else { Self::MayFound })
     }
 }
 
-/// Keeps the controller that starts in a formatted directory from founding a quorum.
+/// Writes the marker that stops the controller in this formatted directory from bootstrapping a quorum.
 pub fn join_only(dir: &Path) -> io::Result<()> {
     storage::write_atomically(&dir.join(FILE_NAME), b"version=1\n")
 }

@@ -1,9 +1,10 @@
-//! Whether a blank controller founds a quorum, is taken in by one, or waits; and whose directories are learnt.
-//! Pure: answers in, a decision out.
+//! Decides whether a blank controller (one with no vote and no log) bootstraps a quorum, joins one, or waits, and which
+//! voters' directory ids are recorded. The functions are pure: they take the voters' responses and return a decision.
 //!
-//! A quorum is founded once. Two blank controllers are a majority of three, and would begin an empty log beside the
-//! one that the third still has: so *every* voter of the list has to answer that it is blank too, formatted for the
-//! same cluster and with the same list. Then the one with the lowest id founds, and the others are taken in.
+//! A quorum is bootstrapped only once. Two blank controllers are a majority of three, and could start an empty log
+//! while the third still has the real one. So *every* configured voter must report that it is blank too, and is
+//! formatted for the same cluster with the same voter list. The voter with the lowest id then bootstraps the quorum,
+//! and the others join it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -13,32 +14,33 @@ use protocol::{BrokerId, DirectoryId};
 
 use super::recovery::ENTRIES_AHEAD;
 
-/// By how much the list of a quorum that was recovered is ahead of everything from before, at least.
+/// The minimum number of offsets by which a recovered quorum's voter set is ahead of any from before the recovery.
 const RECOVERED_AHEAD: i64 = ENTRIES_AHEAD as i64 / 2;
 
-/// What a voter answered when it was asked who it is.
+/// A voter's response to an identity probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// Nothing.
+    /// The voter did not respond.
     Silent,
-    /// It will not talk to this node, for this reason; or another node answered in its place.
+    /// The voter rejected this node for this reason, or a different node responded at its address.
     Refused(String),
-    /// Its directory, and how it stands. `None`: its release does not tell, and has a log from its first start on.
+    /// The voter's directory id and quorum status. The status is `None` for an older release, which does not report it
+    /// and has a log from its first start.
     Greeted(DirectoryId, Option<Standing>),
 }
 
-/// How a controller stands to the quorum.
+/// The quorum status that a controller reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Standing {
-    /// It has voted or has entries.
+    /// Whether it has voted or has log entries.
     pub(crate) has_log: bool,
-    /// The voters that it knows, and their directories as far as they are known.
+    /// The voters that it knows, with their directory ids if known.
     pub(crate) voters: BTreeMap<BrokerId, Option<DirectoryId>>,
-    /// Who is being added.
+    /// The controllers that are being added.
     pub(crate) joining: BTreeMap<BrokerId, Option<DirectoryId>>,
-    /// Since which offset of its log.
+    /// The log offset at which this voter set took effect.
     pub(crate) voters_offset: i64,
-    /// It has left the quorum, so its lists are out of date.
+    /// Whether it has left the quorum, in which case its lists are out of date.
     pub(crate) removed: bool,
 }
 
@@ -67,13 +69,13 @@ impl From<&QuorumStanding> for Standing {
 /// What a blank controller does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// It founds the quorum, of voters with these directories.
+    /// Bootstrap the quorum with these voters and directory ids.
     Found(BTreeMap<BrokerId, DirectoryId>),
-    /// It waits, for this reason.
+    /// Wait, for this reason.
     Wait(Waits),
 }
 
-/// Why a blank controller waits, and what a person can do.
+/// Why a blank controller waits, and what the operator can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Waits {
     #[error("the quorum of controller {0} takes this one in")]
@@ -162,21 +164,21 @@ pub(crate) enum Waits {
     Silent(BTreeSet<BrokerId>),
 }
 
-/// `101, 102`.
+/// Formats ids as a list, such as `101, 102`.
 pub(crate) fn ids<'a, T: Display + 'a>(ids: impl IntoIterator<Item = &'a T>) -> String {
     let ids: Vec<String> = ids.into_iter().map(ToString::to_string).collect();
     ids.join(", ")
 }
 
-/// Decides for the blank controller `own` on `directory`, whose configuration names the voters `list`, by what the
-/// others of them have answered.
+/// Decides the next step of the blank controller `own` on `directory`, from the responses of the other voters in
+/// `list`, its configured voter list.
 pub(crate) fn decide(
     own: BrokerId,
     directory: DirectoryId,
     list: &BTreeSet<BrokerId>,
     answers: &BTreeMap<BrokerId, Answer>,
 ) -> Decision {
-    // The most that is known of an existing quorum comes first.
+    // Evidence of an existing quorum takes precedence.
     if let Some(waits) = existing_quorum(own, directory, answers) {
         return Decision::Wait(waits);
     }

@@ -1,5 +1,5 @@
-//! Asks the other voters who they are, again and again: founds the quorum of a new cluster, says what a controller waits
-//! for that is blank or was removed, and learns whose directory is whose.
+//! Periodically probes the other voters for their identity. The responses are used to bootstrap the quorum of a new
+//! cluster, to report why a blank or removed controller is waiting, and to learn each voter's directory id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -32,34 +32,34 @@ use crate::quorum_recovery::activation::ActivationBlocked;
 use crate::quorum_recovery::{Activator, SupersessionWatch};
 use crate::removal;
 
-/// The first pause between two rounds while something is open; it doubles up to [`PAUSE_MAX`].
+/// The initial delay between probe rounds while anything is unresolved. It doubles up to [`PAUSE_MAX`].
 const PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// From round to round once every voter's directory is known.
+/// The delay between probe rounds once every voter's directory id is known.
 const PAUSE_SETTLED: Duration = Duration::from_secs(2);
-/// How often a person is told of a node that answers in the place of a voter.
+/// How often to log that a different node responds at a voter's address.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(30);
 
 const SUPERSEDED: &str = "the quorum was recovered without this controller, which no longer votes. To use it again, format \
     it with --no-initial-controllers and add it with `ottla quorum add`";
 
-/// Keeps what this controller knows of the voters. A clone is a handle.
+/// Maintains this controller's knowledge of the voters. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Keeper {
     identity: Arc<NodeIdentity>,
     birth: Birth,
-    /// Where it is remembered that this controller was removed.
+    /// The directory that records this controller's removal from the quorum.
     log_dir: Arc<Path>,
     raft: Raft,
     store: LogStore,
     voters: Arc<Voters>,
     images: watch::Receiver<Arc<ClusterImage>>,
     waits: watch::Sender<Option<String>>,
-    /// Who votes, for brokers.
+    /// The voter list that is sent to brokers.
     told: watch::Sender<Vec<QuorumVoter>>,
     activator: Arc<Activator>,
     supersession: Arc<SupersessionWatch>,
-    /// A pending recovery lacks nothing but the brokers' responses.
+    /// Whether a pending recovery needs only the brokers' responses.
     awaits_brokers: watch::Sender<bool>,
 }
 
@@ -88,18 +88,17 @@ impl Keeper {
         }
     }
 
-    /// What a controller waits for that is blank or was removed, in a sentence; `None` where it waits for nothing of the
-    /// kind.
+    /// Watches the message that explains why this blank or removed controller is waiting. It is `None` otherwise.
     pub(crate) fn waits(&self) -> watch::Receiver<Option<String>> {
         self.waits.subscribe()
     }
 
-    /// Whether this controller waits for nothing of the kind.
+    /// Whether this controller takes part in the quorum, that is, it is not waiting as a blank or removed controller.
     pub(super) fn takes_part(&self) -> bool {
         self.waits.borrow().is_none()
     }
 
-    /// Whether a pending recovery lacks nothing but the brokers' responses.
+    /// Watches whether a pending recovery needs only the brokers' responses.
     pub(crate) fn awaits_brokers(&self) -> watch::Receiver<bool> {
         self.awaits_brokers.subscribe()
     }
@@ -118,7 +117,7 @@ impl Keeper {
         })
     }
 
-    /// How this controller stands to the quorum, for others.
+    /// This controller's quorum status, as reported to other nodes.
     pub(crate) fn standing(&self) -> QuorumStanding {
         let members = self.members();
         let joining = members.membership().learner_ids();

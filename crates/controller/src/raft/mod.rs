@@ -1,14 +1,13 @@
-//! Raft over the metadata log. Every type of the consensus library stays in here.
+//! Raft over the metadata log. Every type of the consensus library stays in this module.
 //!
-//! * [`codec`]: an entry is one record batch of one record; index = offset, term = leader epoch.
-//! * [`log_store`], [`log_writer`], [`quorum_state`]: what must survive, and the one thread that writes it.
-//! * [`state_machine`], [`snapshot`]: the cluster image and its files.
-//! * [`network`], [`service`], [`wire`]: the conversation between controllers.
-//! * [`voters`], [`founding`], [`keeper`]: who the voters are, and how a quorum begins.
-//! * [`voter_change`], [`joining`]: how controllers come and go while it works.
-//! * [`recovery`]: how one goes on alone when most are lost for good.
-//! * [`opening`], [`node`], [`proposal`], [`quorum_view`]: all of it, started and stopped, what is written through it, and
-//!   how it stands.
+//! - [`codec`]: an entry is one record batch of one record; index = offset, term = leader epoch.
+//! - [`log_store`], [`log_writer`], [`quorum_state`]: the durable state, and the single thread that writes it.
+//! - [`state_machine`], [`snapshot`]: the cluster image and its snapshot files.
+//! - [`network`], [`service`], [`wire`]: the RPCs between controllers.
+//! - [`voters`], [`founding`], [`keeper`]: the voter set, and how a new quorum is bootstrapped.
+//! - [`voter_change`], [`joining`]: adding and removing controllers while the quorum runs.
+//! - [`recovery`]: continuing with one controller after a majority is permanently lost.
+//! - [`opening`], [`node`], [`proposal`], [`quorum_view`]: startup and shutdown, proposals, and the quorum's status.
 
 mod codec;
 mod committed_log;
