@@ -140,7 +140,7 @@ impl Controller {
             watches.active.clone(),
             node.images(),
             node.committed(),
-            node.keeper().told(),
+            node.voter_discovery().told(),
         );
         let requests = ControllerService::new(Arc::clone(&identity), node.clone(), events, &watches);
         routes
@@ -155,7 +155,7 @@ impl Controller {
                     .max_decoding_message_size(MAX_MESSAGE)
                     .max_encoding_message_size(MAX_MESSAGE),
             );
-        tokio::spawn(node.keeper().clone().run(stop.clone()));
+        tokio::spawn(node.voter_discovery().clone().run(stop.clone()));
         tokio::spawn(node.clone().follow_members(stop.clone()));
         let running = tokio::spawn({
             let node = node.clone();
@@ -168,11 +168,11 @@ impl Controller {
             node_service: NodeService::new(
                 Arc::clone(&identity),
                 watches.active.clone(),
-                node.keeper().clone(),
+                node.voter_discovery().clone(),
             ),
-            waits: node.keeper().waits(),
-            awaits_brokers: node.keeper().awaits_brokers(),
-            voters: node.keeper().told(),
+            waits: node.voter_discovery().waits(),
+            awaits_brokers: node.voter_discovery().awaits_brokers(),
+            voters: node.voter_discovery().told(),
             identity,
             active: watches.active,
             images: node.images(),

@@ -15,7 +15,7 @@ use crate::identity::NodeIdentity;
 use crate::raft::QuorumView;
 
 /// A node that takes longer counts as one that does not answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The answers of all, this node's own included.
 pub(crate) async fn ask_everybody(
@@ -32,7 +32,7 @@ pub(crate) async fn ask_everybody(
         .iter()
         .map(|member| (member.node_id, &member.address));
     let answers = controllers.chain(brokers).map(async |(node, address)| {
-        let asked = timeout(PATIENCE, ask(identity, node, address)).await;
+        let asked = timeout(TIMEOUT, ask(identity, node, address)).await;
         (node, asked.ok().flatten())
     });
     join_all(answers).await.into_iter().collect()

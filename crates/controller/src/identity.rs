@@ -22,7 +22,7 @@ pub struct NodeIdentity {
 
 /// A peer that this controller must not talk to, and why.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum HelloRefused {
+pub enum HandshakeError {
     /// The message came without a greeting.
     #[error("the message carries no hello: an internal conversation begins with one")]
     Missing,
@@ -89,10 +89,10 @@ pub enum HelloRefused {
     },
 }
 
-impl From<HelloRefused> for tonic::Status {
-    fn from(refused: HelloRefused) -> Self {
+impl From<HandshakeError> for tonic::Status {
+    fn from(refused: HandshakeError) -> Self {
         match refused {
-            HelloRefused::Impostor(impostor) => impostor.into(),
+            HandshakeError::Impostor(impostor) => impostor.into(),
             refused => Self::failed_precondition(refused.to_string()),
         }
     }
@@ -116,25 +116,25 @@ impl NodeIdentity {
     }
 
     /// Checks a greeting that arrived. A broker that has never met its quorum names no cluster yet.
-    pub fn check(&self, hello: Option<&InternalHello>) -> Result<Peer, HelloRefused> {
-        let hello = hello.ok_or(HelloRefused::Missing)?;
+    pub fn check(&self, hello: Option<&InternalHello>) -> Result<Peer, HandshakeError> {
+        let hello = hello.ok_or(HandshakeError::Missing)?;
         check_caller(BrokerId(hello.node_id))?;
         self.local().check(hello)?;
         let peer = BrokerId(hello.node_id);
         Ok(Peer {
             node_id: peer,
             directory_id: DirectoryId::from_slice(&hello.directory_id)
-                .ok_or(HelloRefused::MalformedId(peer))?,
+                .ok_or(HandshakeError::MalformedId(peer))?,
             incarnation: IncarnationId::from_slice(&hello.incarnation_id)
-                .ok_or(HelloRefused::MalformedId(peer))?,
+                .ok_or(HandshakeError::MalformedId(peer))?,
         })
     }
 
     /// Like [`NodeIdentity::check`], for peers that are other nodes for certain.
-    pub fn check_other(&self, hello: Option<&InternalHello>) -> Result<Peer, HelloRefused> {
+    pub fn check_other(&self, hello: Option<&InternalHello>) -> Result<Peer, HandshakeError> {
         let peer = self.check(hello)?;
         if peer.node_id == self.node_id && peer.incarnation != self.incarnation {
-            return Err(HelloRefused::OwnId(peer.node_id));
+            return Err(HandshakeError::OwnId(peer.node_id));
         }
         Ok(peer)
     }
@@ -168,20 +168,20 @@ mod tests {
         let me = node(101, "ours");
         let friend = node(102, "ours");
         assert!(me.check_other(Some(&friend.hello(Some(BrokerId(101))))).is_ok());
-        assert_eq!(me.check(None), Err(HelloRefused::Missing));
+        assert_eq!(me.check(None), Err(HandshakeError::Missing));
         assert!(matches!(
             me.check(Some(&node(102, "theirs").hello(None))),
-            Err(HelloRefused::Mismatch(HelloMismatch::Cluster { .. }))
+            Err(HandshakeError::Mismatch(HelloMismatch::Cluster { .. }))
         ));
         assert!(matches!(
             me.check_other(Some(&node(101, "ours").hello(None))),
-            Err(HelloRefused::OwnId(_))
+            Err(HandshakeError::OwnId(_))
         ));
         let mut short = friend.hello(None);
         short.directory_id = vec![1, 2, 3].into();
         assert!(matches!(
             me.check(Some(&short)),
-            Err(HelloRefused::MalformedId(_))
+            Err(HandshakeError::MalformedId(_))
         ));
     }
 

@@ -10,18 +10,18 @@ const FILE_NAME: &str = "joins-quorum";
 
 /// Whether a blank controller may bootstrap a quorum or must join one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Birth {
+pub(crate) enum BootstrapMode {
     /// It may bootstrap a quorum with all of its voters, if none of them has a log yet.
-    MayFound,
+    MayBootstrap,
     /// It must join an existing quorum.
     Joins,
 }
 
-impl Birth {
+impl BootstrapMode {
     /// Reads the mode from a formatted directory. This blocks on file I/O.
     pub(crate) fn load(dir: &Path) -> io::Result<Self> {
         let joins = dir.join(FILE_NAME).try_exists()?;
-        Ok(if joins { Self::Joins } else { Self::MayFound })
+        Ok(if joins { Self::Joins } else { Self::MayBootstrap })
     }
 }
 

@@ -30,6 +30,6 @@ mod session_service;
 
 pub use controller::{Controller, ControllerConfig, ControllerHandle, StartError};
 pub use event_loop::{ActiveController, ActiveView};
-pub use identity::{HelloRefused, NodeIdentity, Peer};
+pub use identity::{HandshakeError, NodeIdentity, Peer};
 pub use joins_quorum::join_only;
 pub use raft::{RaftSettings, RaftStartError, RecoveryError, voter_change};

@@ -10,26 +10,26 @@ use tonic::{Request, Response, Status};
 
 use crate::event_loop::{ActiveController, ActiveView};
 use crate::identity::NodeIdentity;
-use crate::raft::Keeper;
+use crate::raft::VoterDiscovery;
 
 /// Serves `ottla.v1.Node` on a controller.
 #[derive(Clone)]
 pub(crate) struct NodeService {
     identity: Arc<NodeIdentity>,
     active: watch::Receiver<ActiveView>,
-    keeper: Keeper,
+    voter_discovery: VoterDiscovery,
 }
 
 impl NodeService {
     pub(crate) fn new(
         identity: Arc<NodeIdentity>,
         active: watch::Receiver<ActiveView>,
-        keeper: Keeper,
+        voter_discovery: VoterDiscovery,
     ) -> Self {
         Self {
             identity,
             active,
-            keeper,
+            voter_discovery,
         }
     }
 }
@@ -40,11 +40,11 @@ impl Node for NodeService {
         let hello = request.into_inner().hello;
         let peer = self.identity.check(hello.as_ref())?;
         if let Some(hello) = hello.filter(|hello| hello.raft_id.is_none()) {
-            self.keeper
+            self.voter_discovery
                 .on_broker_address(peer.node_id, &hello.controller_address);
         }
         Ok(Response::new(ProbeReply {
-            metadata: Some(self.keeper.metadata_status()),
+            metadata: Some(self.voter_discovery.metadata_status()),
             hello: Some(self.identity.hello(Some(BrokerId(peer.node_id.get())))),
             active_controller: self
                 .active
@@ -52,7 +52,7 @@ impl Node for NodeService {
                 .active
                 .as_ref()
                 .map(ActiveController::to_wire),
-            quorum: Some(self.keeper.standing()),
+            quorum: Some(self.voter_discovery.standing()),
         }))
     }
 

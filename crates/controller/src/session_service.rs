@@ -22,7 +22,7 @@ use transport::Membership;
 use crate::decisions::SessionId;
 use crate::event_loop::{
     ActiveController, ActiveView, Event, OpenSession, OpenedSession, SessionEnd, SessionEvent,
-    SessionRefusal, Signal,
+    OpenSessionError, SessionSignal,
 };
 use crate::identity::NodeIdentity;
 use crate::raft::CommittedLog;
@@ -48,7 +48,7 @@ pub(crate) struct SessionService {
 }
 
 /// The stream's receiver has gone, or the log cannot be read.
-struct Gone;
+struct StreamClosed;
 
 type Outbound = mpsc::Sender<Result<ControllerMessage, Status>>;
 
@@ -116,7 +116,7 @@ impl SessionService {
     /// A broker whose last entry is another one than the quorum committed there has followed another
     /// quorum, or this one has lost entries. Where the log begins later nothing can be compared, and the
     /// snapshot that the broker gets replaces what it has.
-    async fn diverges(&self, register: &Register) -> Option<SessionRefusal> {
+    async fn diverges(&self, register: &Register) -> Option<OpenSessionError> {
         let offset = Offset(register.metadata_offset);
         let image = self.images.borrow().clone();
         if !self.active.borrow().is_self || Some(offset) > image.offset {
@@ -133,7 +133,7 @@ impl SessionService {
             offset,
         };
         if offset >= Offset::ZERO && !position.is_in_log_of(&image) {
-            return Some(SessionRefusal::Refused(KafkaError {
+            return Some(OpenSessionError::Refused(KafkaError {
                 code: ErrorCode::UnknownServerError.code().into(),
                 message: format!(
                     "the broker has applied metadata offset {offset} of controller epoch {}, which this quorum's log does not \
@@ -144,7 +144,7 @@ impl SessionService {
         }
         match self.log.epoch_at(offset).await {
             Ok(Some(epoch)) if epoch.get() != register.metadata_epoch => {
-                Some(SessionRefusal::Refused(KafkaError {
+                Some(OpenSessionError::Refused(KafkaError {
                     code: ErrorCode::UnknownServerError.code().into(),
                     message: format!(
                         "the broker has applied metadata offset {offset} of controller epoch {}, the quorum has \
@@ -156,44 +156,44 @@ impl SessionService {
             Ok(_) => None,
             Err(error) => {
                 tracing::error!(%error, %offset, "the metadata log cannot be read");
-                Some(SessionRefusal::NotActive)
+                Some(OpenSessionError::NotActive)
             }
         }
     }
 
-    async fn open(&self, register: Register, outbound: &Outbound) -> Result<OpenedSession, SessionRefusal> {
+    async fn open(&self, register: Register, outbound: &Outbound) -> Result<OpenedSession, OpenSessionError> {
         let (reply, mut opened) = oneshot::channel();
         let open = Event::Open(OpenSession {
             register: Box::new(register),
             reply,
         });
         if self.events.send(open).await.is_err() {
-            return Err(SessionRefusal::NotActive);
+            return Err(OpenSessionError::NotActive);
         }
         loop {
             match timeout(SIGN_OF_LIFE, &mut opened).await {
-                Ok(opened) => return opened.unwrap_or(Err(SessionRefusal::NotActive)),
+                Ok(opened) => return opened.unwrap_or(Err(OpenSessionError::NotActive)),
                 Err(_) => {
                     let epoch = self.active.borrow().epoch;
                     // The broker has gone: so does its wish to register.
                     let sent = outbound.send(Ok(sign_of_life(epoch))).await;
-                    sent.map_err(|_| SessionRefusal::NotActive)?;
+                    sent.map_err(|_| OpenSessionError::NotActive)?;
                 }
             }
         }
     }
 
-    fn refusal(&self, refusal: SessionRefusal) -> ControllerMessage {
+    fn refusal(&self, refusal: OpenSessionError) -> ControllerMessage {
         let view = self.active.borrow();
         let message = match refusal {
-            SessionRefusal::NotActive => ToBroker::NotActive(NotActive {
+            OpenSessionError::NotActive => ToBroker::NotActive(NotActive {
                 active_controller: view
                     .active
                     .as_ref()
                     .filter(|active| active.node_id != self.identity.node_id)
                     .map(ActiveController::to_wire),
             }),
-            SessionRefusal::Refused(error) => {
+            OpenSessionError::Refused(error) => {
                 tracing::warn!(reason = %error.message, "a broker is refused");
                 ToBroker::Refused(error)
             }
@@ -202,9 +202,9 @@ impl SessionService {
     }
 
     /// Tells the broker what there is to tell, until the session ends.
-    async fn tell(&self, opened: OpenedSession, next: Offset, outbound: &Outbound) -> Result<(), Gone> {
+    async fn tell(&self, opened: OpenedSession, next: Offset, outbound: &Outbound) -> Result<(), StreamClosed> {
         let epoch = opened.controller_epoch;
-        let mut teller = Teller {
+        let mut metadata_sender = MetadataSender {
             log: &self.log,
             images: self.images.clone(),
             active: self.active.clone(),
@@ -212,7 +212,7 @@ impl SessionService {
             next,
             outbound,
         };
-        teller
+        metadata_sender
             .say(ToBroker::Registered(Registered {
                 broker_epoch: opened.broker_epoch.get(),
                 catch_up_to: opened.catch_up_to.get(),
@@ -221,39 +221,39 @@ impl SessionService {
             .await?;
         let mut signal = opened.signal;
         signal.mark_changed();
-        teller.images.mark_changed();
+        metadata_sender.images.mark_changed();
         let mut voters = self.voters.clone();
         voters.mark_changed();
         loop {
             tokio::select! {
                 biased;
                 changed = signal.changed() => {
-                    let Signal { state, end, .. } = signal.borrow_and_update().clone();
+                    let SessionSignal { state, end, .. } = signal.borrow_and_update().clone();
                     if let (Err(_), None) = (changed, &end) {
                         // The loop is gone without a word.
                         return Ok(());
                     }
                     match end {
-                        None => teller.state(state).await?,
+                        None => metadata_sender.state(state).await?,
                         Some(SessionEnd::Fenced) => {
-                            teller.say(ToBroker::State(state)).await?;
+                            metadata_sender.say(ToBroker::State(state)).await?;
                             return Ok(());
                         }
                         Some(SessionEnd::Replaced) => return Ok(()),
                         Some(SessionEnd::NotActive(active_controller)) => {
-                            return teller.say(ToBroker::NotActive(NotActive { active_controller })).await;
+                            return metadata_sender.say(ToBroker::NotActive(NotActive { active_controller })).await;
                         }
                     }
                 }
                 Ok(()) = voters.changed() => {
                     let voters = voters.borrow_and_update().clone();
-                    teller.say(ToBroker::Voters(QuorumVoters { voters })).await?;
+                    metadata_sender.say(ToBroker::Voters(QuorumVoters { voters })).await?;
                 }
-                changed = teller.images.changed() => {
+                changed = metadata_sender.images.changed() => {
                     if changed.is_err() {
                         return Ok(());
                     }
-                    teller.follow().await?;
+                    metadata_sender.follow().await?;
                 }
             }
         }
@@ -291,7 +291,7 @@ async fn listen(
 }
 
 /// The speaking half of a session.
-struct Teller<'a> {
+struct MetadataSender<'a> {
     log: &'a CommittedLog,
     images: watch::Receiver<Arc<ClusterImage>>,
     active: watch::Receiver<ActiveView>,
@@ -301,25 +301,25 @@ struct Teller<'a> {
     outbound: &'a Outbound,
 }
 
-impl Teller<'_> {
-    async fn say(&self, message: ToBroker) -> Result<(), Gone> {
+impl MetadataSender<'_> {
+    async fn say(&self, message: ToBroker) -> Result<(), StreamClosed> {
         let message = message_of(self.epoch, message);
-        self.outbound.send(Ok(message)).await.map_err(|_| Gone)
+        self.outbound.send(Ok(message)).await.map_err(|_| StreamClosed)
     }
 
     /// How the broker stands. Being told that it is not fenced, it leads for another session timeout, so that is said
     /// only while nobody else can be active (see the event loop's leadership). Otherwise its heartbeat is answered,
     /// and no more.
-    async fn state(&self, state: BrokerState) -> Result<(), Gone> {
+    async fn state(&self, state: BrokerState) -> Result<(), StreamClosed> {
         if state.fenced || self.active.borrow().is_sole() {
             return self.say(ToBroker::State(state)).await;
         }
         let message = sign_of_life(self.epoch);
-        self.outbound.send(Ok(message)).await.map_err(|_| Gone)
+        self.outbound.send(Ok(message)).await.map_err(|_| StreamClosed)
     }
 
     /// Sends what is committed and the broker has not seen: entries, or a snapshot where they are gone.
-    async fn follow(&mut self) -> Result<(), Gone> {
+    async fn follow(&mut self) -> Result<(), StreamClosed> {
         loop {
             let image = self.images.borrow_and_update().clone();
             let Some(applied) = image.offset.filter(|&applied| applied >= self.next) else {
@@ -341,13 +341,13 @@ impl Teller<'_> {
                     tracing::error!(%error, from = %self.next, "the metadata log cannot be read");
                     let status = Status::unavailable("the metadata log cannot be read");
                     let _ = self.outbound.send(Err(status)).await;
-                    return Err(Gone);
+                    return Err(StreamClosed);
                 }
             }
         }
     }
 
-    async fn snapshot(&self, image: &ClusterImage) -> Result<(), Gone> {
+    async fn snapshot(&self, image: &ClusterImage) -> Result<(), StreamClosed> {
         let (header, entries) = snapshot_entries(image);
         let mut entries = entries.peekable();
         let mut header = Some(header);

@@ -17,7 +17,7 @@ use protocol::grpc::v1::{
 use protocol::{BrokerId, DirectoryId, ErrorCode};
 use storage::meta_properties;
 use support::seats::{Running, Seat, founded, list};
-use support::{FakeBroker, PATIENCE, channel};
+use support::{FakeBroker, TIMEOUT, channel};
 use tokio::time::{Instant, sleep, timeout};
 
 const ASK_AGAIN: std::time::Duration = std::time::Duration::from_millis(20);
@@ -27,7 +27,7 @@ async fn ask<T>(
     running: &[Running],
     mut call: impl AsyncFnMut(ControllerClient<tonic::transport::Channel>) -> Option<T>,
 ) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         // One that was removed knows of nobody.
         let mut known = running
@@ -123,7 +123,7 @@ fn voters(quorum: &DescribeQuorumReply) -> Vec<i32> {
 /// Registers a broker, so that there is something to commit, and waits until all of these have it.
 async fn commit(running: &[Running], id: i32) {
     let mut broker = FakeBroker::new(id).await;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let (_, address) = running[0].active().await;
         let joined = broker.try_join(address.parse().unwrap()).await;
@@ -136,7 +136,7 @@ async fn commit(running: &[Running], id: i32) {
     for controller in running {
         let mut images = controller.handle.images();
         let has = |image: &Arc<ClusterImage>| image.brokers.contains_key(&BrokerId(id));
-        timeout(PATIENCE, images.wait_for(has)).await.unwrap().unwrap();
+        timeout(TIMEOUT, images.wait_for(has)).await.unwrap().unwrap();
     }
 }
 
@@ -303,7 +303,7 @@ async fn the_next_leader_finishes_an_addition() {
     let at = seats.iter().position(|seat| seat.id == leader).unwrap();
     running.remove(at).stop().await;
     running.push(newcomer);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while voters(&describe(&running).await) != [101, 102, 103, 104] {
         assert!(Instant::now() < deadline, "it never votes");
         sleep(ASK_AGAIN).await;

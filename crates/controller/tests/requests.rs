@@ -13,7 +13,7 @@ use protocol::grpc::v1::{
     UnregisterBrokerRequest,
 };
 use protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicPartition};
-use support::{FakeBroker, PATIENCE, Quorum};
+use support::{FakeBroker, TIMEOUT, Quorum};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -124,7 +124,7 @@ async fn create_once(quorum: &Quorum, request: CreateTopicsRequest) -> KafkaErro
     let not_controller = i32::from(ErrorCode::NotController.code());
     let already_exists = i32::from(ErrorCode::TopicAlreadyExists.code());
     let mut unknown = false;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let mut client = quorum.client(quorum.active().await);
         let reply = client.create_topics(request.clone()).await.unwrap().into_inner();
@@ -168,7 +168,7 @@ async fn more_partitions_than_fit_one_entry_appear_at_once() {
     };
     let created = create_once(&quorum, request).await;
     assert_eq!(created.code, 0, "{created:?}");
-    let seen = timeout(PATIENCE, watching).await.expect("all in time").unwrap();
+    let seen = timeout(TIMEOUT, watching).await.expect("all in time").unwrap();
     assert_eq!(seen, [0, 9000]);
     quorum.stop().await;
 }

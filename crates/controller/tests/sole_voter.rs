@@ -19,7 +19,7 @@ use protocol::grpc::v1::raft_client::RaftClient;
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use security::scram::{ScramCredential, ScramMechanism};
 use storage::meta_properties;
-use support::{FakeBroker, PATIENCE, Quorum, SESSION_TIMEOUT, channel, cluster_id, hello, raft_settings};
+use support::{FakeBroker, TIMEOUT, Quorum, SESSION_TIMEOUT, channel, cluster_id, hello, raft_settings};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
@@ -254,13 +254,13 @@ async fn users_after_a_start(dir: &Path, user: &str) -> Vec<String> {
     let handle = Controller::start(config(dir), stop.clone()).await.unwrap();
     let mut images = handle.images();
     let founded = images.wait_for(|image| image.cluster_id.is_some());
-    let image = Arc::clone(&timeout(PATIENCE, founded).await.unwrap().unwrap());
+    let image = Arc::clone(&timeout(TIMEOUT, founded).await.unwrap().unwrap());
     let forgotten = async {
         while dir.join(FILE_NAME).exists() {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(PATIENCE, forgotten).await.unwrap();
+    timeout(TIMEOUT, forgotten).await.unwrap();
     stop.cancel();
     handle.stopped().await;
     let users = image.scram_credentials.keys();

@@ -7,7 +7,7 @@ mod support;
 
 use controller::{RaftStartError, StartError};
 use storage::meta_properties;
-use support::PATIENCE;
+use support::TIMEOUT;
 use support::seats::{Seat, format, founded, list};
 use tokio::time::timeout;
 
@@ -27,7 +27,7 @@ async fn nobody_founds_before_all_are_there() {
     }
     for controller in [first, second, third] {
         let mut waits = controller.handle.waits();
-        timeout(PATIENCE, waits.wait_for(Option::is_none))
+        timeout(TIMEOUT, waits.wait_for(Option::is_none))
             .await
             .unwrap()
             .unwrap();
@@ -49,7 +49,7 @@ async fn a_founder_that_dies_half_way_completes_the_birth_when_it_returns() {
     ];
     // It waits no longer once it has founded.
     let mut waits = founder.handle.waits();
-    timeout(PATIENCE, waits.wait_for(Option::is_none))
+    timeout(TIMEOUT, waits.wait_for(Option::is_none))
         .await
         .unwrap()
         .unwrap();
@@ -122,7 +122,7 @@ async fn a_disk_that_was_formatted_anew_does_not_vote() {
     let second = seats[1].start(&voters).await.unwrap();
     second.waits("has no vote").await;
     let mut view = running[0].handle.active();
-    timeout(PATIENCE, view.wait_for(|view| !view.is_self))
+    timeout(TIMEOUT, view.wait_for(|view| !view.is_self))
         .await
         .unwrap()
         .unwrap();

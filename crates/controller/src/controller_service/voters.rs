@@ -20,7 +20,7 @@ use crate::decisions::{self, check_levels, finalized_level};
 use crate::event_loop::CallError;
 use crate::identity::Peer;
 use crate::prober;
-use crate::raft::{ChangeRefused, QuorumChangeError, Voter};
+use crate::raft::{VoterChangeError, QuorumChangeError, Voter};
 
 /// The longest that a change waits for earlier ones and its own commit.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,7 +35,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(200);
 type Refused = KafkaError;
 
 /// A controller that may be added.
-struct Newcomer {
+struct CandidateVoter {
     raft_id: u64,
     voter: Voter,
     peer: Peer,
@@ -55,7 +55,7 @@ impl ControllerService {
             }
         };
         reply.header = Some(match newcomer {
-            Ok(Newcomer { raft_id, voter, peer }) => {
+            Ok(CandidateVoter { raft_id, voter, peer }) => {
                 reply.node_id = peer.node_id.get();
                 reply.directory_id = peer.directory_id.to_vec().into();
                 match self.node.add_voter(raft_id, &voter, deadline).await {
@@ -138,7 +138,7 @@ impl ControllerService {
         image: &ClusterImage,
         request: &AddVoterRequest,
         deadline: Instant,
-    ) -> Result<Newcomer, Refused> {
+    ) -> Result<CandidateVoter, Refused> {
         let address = &request.address;
         let deadline = deadline.min(Instant::now() + START_TIMEOUT);
         let reply = loop {
@@ -165,9 +165,9 @@ impl ControllerService {
 
 fn refusal(error: &QuorumChangeError) -> KafkaError {
     let code = match error {
-        QuorumChangeError::Refused(ChangeRefused::Duplicate { .. }) => ErrorCode::DuplicateVoter,
-        QuorumChangeError::Refused(ChangeRefused::NotFound { .. }) => ErrorCode::VoterNotFound,
-        QuorumChangeError::Refused(ChangeRefused::Last(_)) | QuorumChangeError::NoMajority(_) => {
+        QuorumChangeError::Refused(VoterChangeError::Duplicate { .. }) => ErrorCode::DuplicateVoter,
+        QuorumChangeError::Refused(VoterChangeError::NotFound { .. }) => ErrorCode::VoterNotFound,
+        QuorumChangeError::Refused(VoterChangeError::Last(_)) | QuorumChangeError::NoMajority(_) => {
             ErrorCode::InvalidRequest
         }
         QuorumChangeError::Busy
@@ -185,7 +185,7 @@ fn judge(
     image: &ClusterImage,
     request: &AddVoterRequest,
     reply: &ProbeReply,
-) -> Result<Newcomer, String> {
+) -> Result<CandidateVoter, String> {
     let address = &request.address;
     let hello = reply.hello.as_ref();
     let peer = service
@@ -216,7 +216,7 @@ fn judge(
             protocol::LineageId::from_slice(&standing.lineage_id).unwrap_or_default()
         ));
     }
-    Ok(Newcomer {
+    Ok(CandidateVoter {
         raft_id: standing.raft_id,
         voter: Voter {
             address: address.clone(),

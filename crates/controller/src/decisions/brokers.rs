@@ -18,9 +18,9 @@ use protocol::{
 use super::{
     BrokerError, Outcome, RegisterError, View,
     absent::is_to_be_replaced,
-    directories::{Filling, moved_to},
+    directories::{DirectoryReplicaCounts, moved_to},
     features::check_levels,
-    found_directories::{Directories, Place, as_left, version_of},
+    found_directories::{Directories, ReplicaLocation, as_left, version_of},
     partition_change::{PartitionChange, partitions_of},
 };
 
@@ -83,7 +83,7 @@ pub fn register(
     let damaged = topic_partitions(&request.damaged).map_err(RegisterError::Malformed)?;
     let flush_defaults = NodeDefaults::of_broker(id, static_flush(request));
     let directories = Directories::of(request, &registration, known.map(|known| &**known));
-    let mut filling = Filling::of(view, &registration);
+    let mut filling = DirectoryReplicaCounts::of(view, &registration);
     let mut made = vec![records::register_broker_record(&registration)];
     for tp in partitions_of(view, id) {
         let Some(change) = PartitionChange::of(view, tp) else {
@@ -92,11 +92,11 @@ pub fn register(
         let partition = change.old();
         let place = directories.place(partition.directory_of(id).unwrap_or(DirectoryId::ZERO));
         let (directory, begins_anew) = match place {
-            Place::Known(directory) => (directory, false),
-            Place::Unusable(kept_as) => (kept_as, false),
-            Place::Unassigned => (filling.take_emptiest(), false),
-            Place::Absent { kept_as, .. } if !change.can_do_without(id) => (kept_as, false),
-            Place::Absent { instead, .. } => (instead.unwrap_or_else(|| filling.take_emptiest()), true),
+            ReplicaLocation::Known(directory) => (directory, false),
+            ReplicaLocation::Unusable(kept_as) => (kept_as, false),
+            ReplicaLocation::Unassigned => (filling.take_emptiest(), false),
+            ReplicaLocation::Absent { kept_as, .. } if !change.can_do_without(id) => (kept_as, false),
+            ReplicaLocation::Absent { instead, .. } => (instead.unwrap_or_else(|| filling.take_emptiest()), true),
         };
         let cache_gone =
             request.may_have_lost_data && flush_messages(view.image, change.topic(), &flush_defaults) != 1;

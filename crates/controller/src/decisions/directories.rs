@@ -23,9 +23,9 @@ use super::{
 
 /// How many replicas the metadata has in each online directory of one broker.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Filling(Vec<(DirectoryId, usize)>);
+pub(super) struct DirectoryReplicaCounts(Vec<(DirectoryId, usize)>);
 
-impl Filling {
+impl DirectoryReplicaCounts {
     /// The directories in the order of `log.dirs`, each with what `filled` counts for it.
     pub(super) fn new(directories: &[DirectoryId], filled: impl Fn(DirectoryId) -> usize) -> Self {
         let count = |&id| (id, filled(id));

@@ -19,7 +19,7 @@ const NOTES_EPOCHS: &str = "+dir-epochs";
 
 /// Where a replica's log can be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum ReplicaLocation {
     /// In this directory; it is there as it was left.
     Known(DirectoryId),
     /// Nobody has said it yet.
@@ -36,7 +36,7 @@ pub(super) enum Place {
 }
 
 /// A log directory that the broker has.
-struct Found {
+struct ReportedDirectory {
     id: DirectoryId,
     /// Under which it was last in use.
     epoch: Option<BrokerEpoch>,
@@ -48,7 +48,7 @@ struct Found {
 
 /// The log directories of a broker that registers.
 pub(super) struct Directories {
-    found: Vec<Found>,
+    found: Vec<ReportedDirectory>,
     /// The epoch of the last registration, where its process notes epochs.
     last: Option<BrokerEpoch>,
     some_are_unusable: bool,
@@ -74,7 +74,7 @@ impl Directories {
             let is_older = |known: &BrokerRegistration| {
                 epoch < Some(known.epoch) && !runs.iter().any(|run| **run == known.incarnation.to_vec())
             };
-            Found {
+            ReportedDirectory {
                 id,
                 epoch,
                 is_in_doubt: !runs.is_empty(),
@@ -89,19 +89,19 @@ impl Directories {
     }
 
     /// Where the log is of a replica that the metadata has in `assigned`.
-    pub(super) fn place(&self, assigned: DirectoryId) -> Place {
+    pub(super) fn place(&self, assigned: DirectoryId) -> ReplicaLocation {
         if assigned.is_zero() {
             return if self.found.is_empty() {
-                Place::Known(assigned)
+                ReplicaLocation::Known(assigned)
             } else {
-                Place::Unassigned
+                ReplicaLocation::Unassigned
             };
         }
-        let is_meant = |dir: &&Found| dir.id == assigned || stands_for(assigned, dir.id);
+        let is_meant = |dir: &&ReportedDirectory| dir.id == assigned || stands_for(assigned, dir.id);
         match self.found.iter().find(is_meant) {
-            Some(dir) if dir.is_as_left(assigned) => Place::Known(dir.id),
-            None if self.some_are_unusable => Place::Unusable(unusable(assigned, self.last)),
-            copy => Place::Absent {
+            Some(dir) if dir.is_as_left(assigned) => ReplicaLocation::Known(dir.id),
+            None if self.some_are_unusable => ReplicaLocation::Unusable(unusable(assigned, self.last)),
+            copy => ReplicaLocation::Absent {
                 kept_as: absent(assigned, self.last),
                 instead: copy.map(|dir| dir.id),
             },
@@ -109,7 +109,7 @@ impl Directories {
     }
 }
 
-impl Found {
+impl ReportedDirectory {
     /// Whether it is what the metadata means that has a replica in `assigned`.
     fn is_as_left(&self, assigned: DirectoryId) -> bool {
         if is_absent(assigned) {

@@ -202,7 +202,7 @@ impl<'a> PartitionChange<'a> {
                 self.new.isr.push(leader);
             }
             if self.is_waited_for_any() {
-                self.build_anew(leader, eligible);
+                self.rebuild_replicas(leader, eligible);
             }
         }
         unclean
@@ -275,7 +275,7 @@ impl<'a> PartitionChange<'a> {
 
     /// Now that somebody leads, there is somebody to copy from: live replicas whose directories were waited for
     /// begin anew.
-    fn build_anew(&mut self, leader: BrokerId, eligible: impl Fn(BrokerId) -> bool) {
+    fn rebuild_replicas(&mut self, leader: BrokerId, eligible: impl Fn(BrokerId) -> bool) {
         let mut directories = self.new.directories.clone();
         for (&id, directory) in self.new.replicas.iter().zip(&mut directories) {
             let is_waiting = is_to_be_replaced(*directory) && id != leader && self.leaving != Some(id);

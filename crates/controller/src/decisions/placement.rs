@@ -7,8 +7,8 @@ use protocol::{BrokerId, DirectoryId, TopicPartition};
 
 use super::{
     View,
-    directories::Filling,
-    free_space::{Fit, FreeSpace},
+    directories::DirectoryReplicaCounts,
+    free_space::{DiskFit, FreeSpace},
 };
 
 /// A partition cannot be placed on the brokers that there are.
@@ -43,7 +43,7 @@ pub enum NotEnoughBrokers {
 pub struct Placer<'a> {
     pub(super) space: FreeSpace<'a>,
     brokers: Vec<Candidate>,
-    directories: BTreeMap<BrokerId, Filling>,
+    directories: BTreeMap<BrokerId, DirectoryReplicaCounts>,
     seed: u64,
 }
 
@@ -93,7 +93,7 @@ impl<'a> Placer<'a> {
                 .collect(),
             directories: brokers
                 .values()
-                .map(|broker| (broker.id, Filling::new(&broker.log_dirs, filled)))
+                .map(|broker| (broker.id, DirectoryReplicaCounts::new(&broker.log_dirs, filled)))
                 .collect(),
             space,
             seed,
@@ -169,7 +169,7 @@ impl<'a> Placer<'a> {
             let rack_taken = racks.contains(&broker.rack.as_deref());
             let chance = self.tie_break(broker.id);
             (
-                *fit == Fit::TooLarge,
+                *fit == DiskFit::TooLarge,
                 rack_taken,
                 !broker.live,
                 *fit,

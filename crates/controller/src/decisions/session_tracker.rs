@@ -72,7 +72,7 @@ pub enum ProbeResult {
 /// A heartbeat of a session that is over: its stream must be ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the session is over")]
-pub struct SessionOver;
+pub struct SessionEnded;
 
 /// How long after an unsuccessful probe the next one follows, in milliseconds.
 const PROBE_INTERVAL_MS: u64 = 100;
@@ -187,15 +187,15 @@ impl SessionTracker {
         applied: Offset,
         fenced: bool,
         now: Now,
-    ) -> Result<Vec<SessionAction>, SessionOver> {
+    ) -> Result<Vec<SessionAction>, SessionEnded> {
         let deadline = now.plus(self.session_timeout_ms);
-        let entry = self.of_session(broker, id).ok_or(SessionOver)?;
+        let entry = self.of_session(broker, id).ok_or(SessionEnded)?;
         let State::Connected {
             catch_up_to,
             applied: before,
         } = &mut entry.state
         else {
-            return Err(SessionOver);
+            return Err(SessionEnded);
         };
         *before = (*before).max(Some(applied));
         let unfence = fenced && applied >= *catch_up_to;

@@ -36,7 +36,7 @@ pub fn create_topics(
     seed: u64,
     fresh_id: &mut dyn FnMut() -> TopicId,
 ) -> Outcome<Vec<CreatedTopic>> {
-    let mut working = Working::new(view, seed);
+    let mut working = TopicRequestState::new(view, seed);
     let named_twice = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
     let results = request.topics.iter().map(|wish| {
         let made = if named_twice.contains(wish.name.as_str()) {
@@ -58,7 +58,7 @@ pub fn create_topics(
 }
 
 fn create_topic(
-    working: &mut Working<'_>,
+    working: &mut TopicRequestState<'_>,
     wish: &NewTopic,
     auto_create: bool,
     fresh_id: &mut dyn FnMut() -> TopicId,
@@ -149,7 +149,7 @@ pub fn create_partitions(
     request: &CreatePartitionsRequest,
     seed: u64,
 ) -> Outcome<Vec<NamedError>> {
-    let mut working = Working::new(view, seed);
+    let mut working = TopicRequestState::new(view, seed);
     let named_twice = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
     let results = request.topics.iter().map(|wish| {
         let made = if named_twice.contains(wish.name.as_str()) {
@@ -166,7 +166,7 @@ pub fn create_partitions(
     working.outcome(request.validate_only, reply)
 }
 
-fn add_partitions(working: &mut Working<'_>, wish: &NewPartitions) -> Result<(), TopicError> {
+fn add_partitions(working: &mut TopicRequestState<'_>, wish: &NewPartitions) -> Result<(), TopicError> {
     let topic = working
         .image
         .topic(&wish.name)
@@ -282,7 +282,7 @@ fn repeated<T: Ord + Copy>(named: impl Iterator<Item = T>) -> BTreeSet<T> {
 }
 
 /// One request in the making: each topic is decided on an image that has the ones before it.
-struct Working<'a> {
+struct TopicRequestState<'a> {
     view: View<'a>,
     image: ClusterImage,
     placer: Placer<'a>,
@@ -290,7 +290,7 @@ struct Working<'a> {
     partitions: usize,
 }
 
-impl<'a> Working<'a> {
+impl<'a> TopicRequestState<'a> {
     fn new(view: View<'a>, seed: u64) -> Self {
         Self {
             view,

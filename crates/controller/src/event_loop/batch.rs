@@ -13,7 +13,7 @@ const RECORD_OVERHEAD: usize = 6;
 
 /// The records of one decision, with whatever waits for them.
 #[derive(Debug)]
-pub(crate) struct Group<T> {
+pub(crate) struct RecordGroup<T> {
     /// To become visible together.
     pub(crate) records: Vec<MetadataRecord>,
     /// Waits for the entry that completes the decision.
@@ -22,7 +22,7 @@ pub(crate) struct Group<T> {
 
 /// One entry to be proposed.
 #[derive(Debug)]
-pub(crate) struct Packed<T> {
+pub(crate) struct PackedEntry<T> {
     /// The entry's records.
     pub(crate) records: Vec<MetadataRecord>,
     /// What waits for this entry.
@@ -31,9 +31,9 @@ pub(crate) struct Packed<T> {
 
 /// Packs the groups, in order, into entries of at most `limit` bytes (a single larger record has an
 /// entry of its own).
-pub(crate) fn pack<T>(groups: Vec<Group<T>>, limit: usize) -> Vec<Packed<T>> {
+pub(crate) fn pack<T>(groups: Vec<RecordGroup<T>>, limit: usize) -> Vec<PackedEntry<T>> {
     let mut entries = Vec::new();
-    let mut open = Packed {
+    let mut open = PackedEntry {
         records: Vec::new(),
         waiting: Vec::new(),
     };
@@ -58,25 +58,25 @@ pub(crate) fn pack<T>(groups: Vec<Group<T>>, limit: usize) -> Vec<Packed<T>> {
     entries
 }
 
-fn close<T>(open: &mut Packed<T>, entries: &mut Vec<Packed<T>>) {
-    entries.push(Packed {
+fn close<T>(open: &mut PackedEntry<T>, entries: &mut Vec<PackedEntry<T>>) {
+    entries.push(PackedEntry {
         records: std::mem::take(&mut open.records),
         waiting: std::mem::take(&mut open.waiting),
     });
 }
 
 /// A decision that fits no single entry, framed so that no image ever shows a part of it.
-fn transaction<T>(group: Group<T>, limit: usize) -> Vec<Packed<T>> {
+fn transaction<T>(group: RecordGroup<T>, limit: usize) -> Vec<PackedEntry<T>> {
     let begin = record(Record::BeginTransaction(BeginTransactionRecord {
         reason: format!("{} records", group.records.len()),
     }));
-    let mut entries: Vec<Packed<T>> = Vec::new();
+    let mut entries: Vec<PackedEntry<T>> = Vec::new();
     let mut open = vec![begin];
     let mut bytes = 0;
     for next in group.records {
         let cost = size(&next);
         if bytes + cost > limit && bytes > 0 {
-            entries.push(Packed {
+            entries.push(PackedEntry {
                 records: std::mem::take(&mut open),
                 waiting: Vec::new(),
             });
@@ -86,7 +86,7 @@ fn transaction<T>(group: Group<T>, limit: usize) -> Vec<Packed<T>> {
         open.push(next);
     }
     open.push(record(Record::EndTransaction(EndTransactionRecord {})));
-    entries.push(Packed {
+    entries.push(PackedEntry {
         records: open,
         waiting: vec![group.waiting],
     });
@@ -115,10 +115,10 @@ mod tests {
             groups in proptest::collection::vec(proptest::collection::vec(1usize..40, 0..12), 0..12)
         ) {
             const LIMIT: usize = 150;
-            let groups: Vec<Group<usize>> = groups
+            let groups: Vec<RecordGroup<usize>> = groups
                 .into_iter()
                 .enumerate()
-                .map(|(i, sizes)| Group {
+                .map(|(i, sizes)| RecordGroup {
                     records: sizes
                         .into_iter()
                         .enumerate()

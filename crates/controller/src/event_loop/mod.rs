@@ -42,13 +42,13 @@ use self::active::{Active, Effect, Next};
 use self::clock::Clock;
 use self::in_flight::{InFlight, Settlement};
 use self::leadership::{Leadership, claimed};
-use self::operation::Settled;
+use self::operation::CommitOutcome;
 pub(crate) use self::operation::{Call, CallError, CallResult, Operation};
 pub(crate) use self::session_messages::{
-    Applied, OpenSession, OpenedSession, SessionEnd, SessionEvent, SessionRefusal, Signal,
+    Applied, OpenSession, OpenedSession, SessionEnd, SessionEvent, OpenSessionError, SessionSignal,
 };
 pub use self::view::{ActiveController, ActiveView};
-use self::waiting::Waiting;
+use self::waiting::CommitWaiter;
 use crate::decisions::{Balance, Now, ProbeResult, SessionId};
 use crate::first_credentials::FirstCredentials;
 use crate::identity::NodeIdentity;
@@ -120,7 +120,7 @@ pub(crate) struct EventLoop {
     leadership: Leadership,
     /// See [`crate::raft::Role::lease_until`].
     lease_until: Option<Instant>,
-    in_flight: InFlight<Waiting>,
+    in_flight: InFlight<CommitWaiter>,
     /// Requests that came while nothing can be decided for a moment.
     held: VecDeque<Event>,
     view: watch::Sender<ActiveView>,
@@ -134,10 +134,10 @@ pub(crate) struct EventLoop {
 }
 
 /// What woke the loop.
-enum Wake {
+enum WakeReason {
     Stop,
     Event(Event),
-    Settled(Settlement<Waiting>),
+    CommitOutcome(Settlement<CommitWaiter>),
     Claimed(Result<LogPosition, ProposalError>),
     Image,
     Role(bool),
@@ -191,17 +191,17 @@ impl EventLoop {
             let wake_at = self.wake_at();
             let wake = tokio::select! {
                 biased;
-                () = stop.cancelled() => Wake::Stop,
-                changed = role_changes.changed() => Wake::Role(changed),
-                settled = self.in_flight.settled() => Wake::Settled(settled),
-                claimed = claimed(&mut self.leadership) => Wake::Claimed(claimed),
-                changed = self.images.changed() => if changed.is_ok() { Wake::Image } else { Wake::Stop },
-                event = self.events.recv() => event.map_or(Wake::Stop, Wake::Event),
-                () = tokio::time::sleep_until(wake_at) => Wake::Time,
+                () = stop.cancelled() => WakeReason::Stop,
+                changed = role_changes.changed() => WakeReason::Role(changed),
+                settled = self.in_flight.settled() => WakeReason::CommitOutcome(settled),
+                claimed = claimed(&mut self.leadership) => WakeReason::Claimed(claimed),
+                changed = self.images.changed() => if changed.is_ok() { WakeReason::Image } else { WakeReason::Stop },
+                event = self.events.recv() => event.map_or(WakeReason::Stop, WakeReason::Event),
+                () = tokio::time::sleep_until(wake_at) => WakeReason::Time,
             };
             match wake {
-                Wake::Stop => break,
-                Wake::Event(event) => {
+                WakeReason::Stop => break,
+                WakeReason::Event(event) => {
                     self.take(event);
                     for _ in 1..EVENTS_PER_ROUND {
                         match self.events.try_recv() {
@@ -210,13 +210,13 @@ impl EventLoop {
                         }
                     }
                 }
-                Wake::Settled(settlement) => self.settle(settlement),
-                Wake::Claimed(result) => self.claimed(result),
-                Wake::Image => self.rebase(),
-                Wake::Role(true) => {}
+                WakeReason::CommitOutcome(settlement) => self.settle(settlement),
+                WakeReason::Claimed(result) => self.claimed(result),
+                WakeReason::Image => self.rebase(),
+                WakeReason::Role(true) => {}
                 // Raft is gone; what is known of it says why.
-                Wake::Role(false) => break,
-                Wake::Time => {}
+                WakeReason::Role(false) => break,
+                WakeReason::Time => {}
             }
             self.look_around();
         }
@@ -313,14 +313,14 @@ impl EventLoop {
         match event {
             Event::Operation(operation) => operation.refuse(),
             Event::Open(open) | Event::RivalProbed(open, _) => {
-                let _ = open.reply.send(Err(SessionRefusal::NotActive));
+                let _ = open.reply.send(Err(OpenSessionError::NotActive));
             }
             Event::Session(..) | Event::Probed(..) => {}
         }
     }
 
     /// A proposal in flight came to its end.
-    fn settle(&mut self, settlement: Settlement<Waiting>) {
+    fn settle(&mut self, settlement: Settlement<CommitWaiter>) {
         match settlement {
             Settlement::Committed(offset, waiting) => {
                 // The state machine publishes an image before it answers.
@@ -337,8 +337,8 @@ impl EventLoop {
                 self.claim_is_void();
                 self.rebase();
                 let settled = match error {
-                    ProposalError::NotLeader => Settled::NotController,
-                    ProposalError::Unknown => Settled::Unknown,
+                    ProposalError::NotLeader => CommitOutcome::NotController,
+                    ProposalError::Unknown => CommitOutcome::Unknown,
                 };
                 for waiting in waiting {
                     waiting.fail(settled.clone());
@@ -347,12 +347,12 @@ impl EventLoop {
         }
     }
 
-    fn settle_one(&mut self, waiting: Waiting, offset: Offset, image: &ClusterImage, now: Now) {
+    fn settle_one(&mut self, waiting: CommitWaiter, offset: Offset, image: &ClusterImage, now: Now) {
         match (waiting, self.leadership.sessions()) {
-            (Waiting::Nobody, _) => {}
-            (Waiting::Answer(answer), _) => answer(Settled::Committed(offset)),
-            (Waiting::Session(pending), Some(active)) => active.begin_session(*pending, offset, image, now),
-            (waiting @ Waiting::Session(_), None) => waiting.fail(Settled::NotController),
+            (CommitWaiter::Nobody, _) => {}
+            (CommitWaiter::ResponseCallback(answer), _) => answer(CommitOutcome::Committed(offset)),
+            (CommitWaiter::Session(pending), Some(active)) => active.begin_session(*pending, offset, image, now),
+            (waiting @ CommitWaiter::Session(_), None) => waiting.fail(CommitOutcome::NotController),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::decisions::{Outcome, View};
 
 /// How the entry that carries a decision ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Settled {
+pub(crate) enum CommitOutcome {
     /// The decision holds; an image of at least this offset shows it.
     Committed(Offset),
     /// The decision never reached the log.
@@ -40,14 +40,14 @@ pub(crate) enum CallError {
 }
 
 /// Answers a request when its decision is settled.
-pub(crate) type Answer = Box<dyn FnOnce(Settled) + Send>;
+pub(crate) type ResponseCallback = Box<dyn FnOnce(CommitOutcome) + Send>;
 
 /// What an operation decided.
 pub(crate) struct Decided {
     /// To be committed together.
     pub(crate) records: Vec<MetadataRecord>,
     /// Called when they are, or never will be.
-    pub(crate) answer: Answer,
+    pub(crate) answer: ResponseCallback,
 }
 
 /// A request that needs a decision.
@@ -92,10 +92,10 @@ where
             answer: Box::new(move |settled| {
                 // Whoever asked may have gone; the decision holds all the same.
                 let _ = reply.send(match settled {
-                    Settled::Committed(offset) => Ok((result, offset)),
-                    Settled::NotController => Err(CallError::NotController),
-                    Settled::Unknown => Err(CallError::OutcomeUnknown),
-                    Settled::Contradiction(what) => Err(CallError::Contradiction(what)),
+                    CommitOutcome::Committed(offset) => Ok((result, offset)),
+                    CommitOutcome::NotController => Err(CallError::NotController),
+                    CommitOutcome::Unknown => Err(CallError::OutcomeUnknown),
+                    CommitOutcome::Contradiction(what) => Err(CallError::Contradiction(what)),
                 });
             }),
         }

@@ -14,7 +14,7 @@ pub(crate) struct OpenSession {
     /// Its first message.
     pub(crate) register: Box<Register>,
     /// Told when the registration is committed, or refused.
-    pub(crate) reply: oneshot::Sender<Result<OpenedSession, SessionRefusal>>,
+    pub(crate) reply: oneshot::Sender<Result<OpenedSession, OpenSessionError>>,
 }
 
 /// A session that has begun.
@@ -27,12 +27,12 @@ pub(crate) struct OpenedSession {
     pub(crate) catch_up_to: Offset,
     pub(crate) controller_epoch: LeaderEpoch,
     /// What the stream shall say.
-    pub(crate) signal: watch::Receiver<Signal>,
+    pub(crate) signal: watch::Receiver<SessionSignal>,
 }
 
 /// Why a session did not begin.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum SessionRefusal {
+pub(crate) enum OpenSessionError {
     /// Somebody else is active, or nobody, or it is not known.
     NotActive,
     /// The broker cannot be part of the cluster as it is.
@@ -41,7 +41,7 @@ pub(crate) enum SessionRefusal {
 
 /// What a session's stream shall tell the broker; the newest is enough.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Signal {
+pub(crate) struct SessionSignal {
     /// Heartbeats answered so far: each one is answered, even if nothing else changed.
     pub(crate) answered: u64,
     /// How the broker stands.

@@ -3,28 +3,28 @@
 use protocol::{BrokerEpoch, IncarnationId, Offset};
 use tokio::sync::{oneshot, watch};
 
-use super::operation::{Answer, Settled};
-use super::session_messages::{OpenedSession, SessionEnd, SessionRefusal, Signal};
+use super::operation::{ResponseCallback, CommitOutcome};
+use super::session_messages::{OpenedSession, SessionEnd, OpenSessionError, SessionSignal};
 use crate::decisions::{Registered, SessionId};
 
 /// Waits until a group of records is settled.
-pub(super) enum Waiting {
+pub(super) enum CommitWaiter {
     /// Nobody.
     Nobody,
     /// A request.
-    Answer(Answer),
+    ResponseCallback(ResponseCallback),
     /// A broker whose session begins with its registration.
     Session(Box<PendingSession>),
 }
 
-impl Waiting {
+impl CommitWaiter {
     /// Tells whoever waits that there is no result, and why.
-    pub(super) fn fail(self, settled: Settled) {
+    pub(super) fn fail(self, settled: CommitOutcome) {
         match self {
             Self::Nobody => {}
-            Self::Answer(answer) => answer(settled),
+            Self::ResponseCallback(answer) => answer(settled),
             // Registering again is harmless, whatever became of this one.
-            Self::Session(pending) => pending.refuse(SessionRefusal::NotActive),
+            Self::Session(pending) => pending.refuse(OpenSessionError::NotActive),
         }
     }
 }
@@ -34,27 +34,27 @@ pub(super) struct PendingSession {
     pub(super) registered: Registered,
     pub(super) incarnation: IncarnationId,
     pub(super) internal_address: String,
-    pub(super) reply: oneshot::Sender<Result<OpenedSession, SessionRefusal>>,
+    pub(super) reply: oneshot::Sender<Result<OpenedSession, OpenSessionError>>,
 }
 
 impl PendingSession {
     /// Tells the broker that its session does not begin.
-    pub(super) fn refuse(self, refusal: SessionRefusal) {
+    pub(super) fn refuse(self, refusal: OpenSessionError) {
         // A broker that has gone needs no answer.
         let _ = self.reply.send(Err(refusal));
     }
 }
 
 /// The event loop's end of a session.
-pub(super) struct Link {
+pub(super) struct SessionLink {
     pub(super) session: SessionId,
     pub(super) broker_epoch: BrokerEpoch,
     pub(super) catch_up_to: Offset,
-    pub(super) signal: watch::Sender<Signal>,
+    pub(super) signal: watch::Sender<SessionSignal>,
     pub(super) wants_shutdown: bool,
 }
 
-impl Link {
+impl SessionLink {
     /// Has the stream say why, and end.
     pub(super) fn end(&self, end: SessionEnd) {
         self.signal.send_modify(|signal| {

@@ -19,7 +19,7 @@ type Answer = Result<AppendEntriesResponse<TypeConfig>, RaftError<TypeConfig>>;
 
 /// Hands a leader's message to Raft and answers it.
 pub(super) async fn append(raft: &Raft, request: AppendEntriesRequest<TypeConfig>) -> Answer {
-    let told = raft.extension::<Told>();
+    let told = raft.extension::<AckedLogPosition>();
     let (vote, previous) = (request.vote, request.prev_log_id);
     let last = request
         .entries
@@ -61,12 +61,12 @@ async fn follows(raft: &Raft, vote: Vote) -> Option<bool> {
 /// What this follower has told the leader of one term that it has on disk. It stays true for as long as the vote
 /// does: such a log is only added to.
 #[derive(Clone, Default)]
-struct Told(Arc<Mutex<Option<OnDisk>>>);
+struct AckedLogPosition(Arc<Mutex<Option<OnDisk>>>);
 
 /// Up to where the log is on disk, said in answer to this vote.
 type OnDisk = (Vote, Option<LogId>);
 
-impl Told {
+impl AckedLogPosition {
     /// Whether the leader knows already that everything up to `last` is on disk here.
     fn holds(&self, vote: Vote, last: Option<LogId>) -> bool {
         self.0.lock().is_some_and(|(of, told)| of == vote && last <= told)
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn only_what_the_same_leader_was_told_needs_no_disk() {
         let vote = |term| Vote::new_committed(term, 101);
-        let told = Told::default();
+        let told = AckedLogPosition::default();
         assert!(!told.holds(vote(1), None));
         told.note(vote(1), Some(log_id(1, 5)));
         told.note(vote(1), Some(log_id(1, 3)));

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::node::RaftNode;
 use super::state_machine::position;
 use super::types::{Membership, Payload, TypeConfig, Voter};
-use super::voter_change::{self, ChangeRefused};
+use super::voter_change::{self, VoterChangeError};
 
 /// Entries by which a newcomer may be behind when it is given its vote: it has them within a round or two.
 const MAX_LAG: u64 = 100;
@@ -33,12 +33,12 @@ pub(crate) enum QuorumChangeError {
     Leaving,
     /// The change may not be.
     #[error(transparent)]
-    Refused(#[from] ChangeRefused),
+    Refused(#[from] VoterChangeError),
     /// Nothing could be committed without them.
     #[error(
         "the controllers that would be left need more than one of them that answers, and {silent} do not: start them, or \
          remove those that are gone first",
-        silent = super::founding::ids(.0)
+        silent = super::bootstrap::ids(.0)
     )]
     NoMajority(Vec<BrokerId>),
     /// An earlier change is not committed, or this leader has committed nothing yet.
@@ -236,7 +236,7 @@ impl RaftNode {
             };
             if told != Some(members) {
                 told = Some(members);
-                self.keeper().tell_voters();
+                self.voter_discovery().tell_voters();
             }
             let wait = if has_newcomers {
                 self.promote_one().await;

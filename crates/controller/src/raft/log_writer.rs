@@ -30,7 +30,7 @@ const COMMITTED_HINT_INTERVAL: Duration = Duration::from_secs(1);
 /// Between two attempts while there are no descriptors, or no space.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// How often a person is told so.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(10);
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reports the end of a job that its sender waits for.
 pub(crate) type Done = oneshot::Sender<io::Result<()>>;
@@ -340,7 +340,7 @@ impl<F: Fn(u64)> Writer<F> {
                 Ok(()) => return Ok(()),
                 Err(error) if is_exhaustion(&error) && !self.ending.load(Ordering::Relaxed) => {
                     if self.complain_at <= Instant::now() {
-                        self.complain_at = Instant::now() + COMPLAIN_EVERY;
+                        self.complain_at = Instant::now() + WARN_INTERVAL;
                         tracing::error!(
                             %error,
                             directory = %self.directory.display(),

@@ -4,7 +4,7 @@
 //! - [`log_store`], [`log_writer`], [`quorum_state`]: the durable state, and the single thread that writes it.
 //! - [`state_machine`], [`snapshot`]: the cluster image and its snapshot files.
 //! - [`network`], [`service`], [`wire`]: the RPCs between controllers.
-//! - [`voters`], [`founding`], [`keeper`]: the voter set, and how a new quorum is bootstrapped.
+//! - [`voters`], [`bootstrap`], [`voter_discovery`]: the voter set, and how a new quorum is bootstrapped.
 //! - [`voter_change`], [`joining`]: adding and removing controllers while the quorum runs.
 //! - [`recovery`]: continuing with one controller after a majority is permanently lost.
 //! - [`opening`], [`node`], [`proposal`], [`quorum_view`]: startup and shutdown, proposals, and the quorum's status.
@@ -12,10 +12,10 @@
 mod codec;
 mod committed_log;
 mod exhaustion;
-mod founding;
+mod bootstrap;
 mod heartbeat;
 mod joining;
-mod keeper;
+mod voter_discovery;
 mod log_store;
 mod log_writer;
 mod network;
@@ -38,7 +38,7 @@ mod wire;
 
 pub(crate) use committed_log::CommittedLog;
 pub(crate) use joining::QuorumChangeError;
-pub(crate) use keeper::Keeper;
+pub(crate) use voter_discovery::VoterDiscovery;
 pub use node::RaftSettings;
 pub(crate) use node::{LogPosition, RaftNode, Role};
 pub(crate) use proposal::{Proposal, ProposalError};
@@ -47,4 +47,4 @@ pub use recovery::RecoveryError;
 pub(crate) use recovery::{NewLog, StoppedLog};
 pub use start_error::RaftStartError;
 pub(crate) use types::Voter;
-pub(crate) use voter_change::ChangeRefused;
+pub(crate) use voter_change::VoterChangeError;

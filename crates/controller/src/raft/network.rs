@@ -42,7 +42,7 @@ pub(crate) const MAX_MESSAGE: usize = 64 << 20;
 /// How long a connection may take to be made; the calls have shorter limits of their own.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a person is told that a controller refuses.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(10);
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 type RpcError = RPCError<TypeConfig>;
 
@@ -168,7 +168,7 @@ impl Peer {
             Code::FailedPrecondition => {
                 self.voters.missed(self.target, &self.address, false);
                 if self.complain_at <= Instant::now() {
-                    self.complain_at = Instant::now() + COMPLAIN_EVERY;
+                    self.complain_at = Instant::now() + WARN_INTERVAL;
                     tracing::warn!(
                         controller = %self.target,
                         address = self.address,

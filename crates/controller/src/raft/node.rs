@@ -13,10 +13,10 @@ use protocol::{BrokerId, LeaderEpoch, Offset};
 use tokio::sync::watch;
 
 use super::committed_log::CommittedLog;
-use super::keeper::Keeper;
+use super::voter_discovery::VoterDiscovery;
 use super::log_store::LogStore;
 use super::network::{MAX_MESSAGE, Network};
-use super::opening::{self, Opened};
+use super::opening::{self, OpenedStorage};
 use super::service::RaftService;
 use super::snapshot::SnapshotDirectory;
 use super::start_error::RaftStartError;
@@ -89,13 +89,13 @@ pub(crate) struct RaftNode {
     service: RaftService,
     quorum_timeout: Duration,
     pub(super) voters: Arc<Voters>,
-    keeper: Keeper,
+    voter_discovery: VoterDiscovery,
 }
 
 impl RaftNode {
     /// Starts Raft over `log_dir`. `voters` are those of the configuration: who founds a quorum, and where its members
     /// are looked for. Others reach this controller at `address`. A sole voter founds its quorum, or leads it, at once;
-    /// several find each other through their [`Keeper`]s, which must run.
+    /// several find each other through their [`VoterDiscovery`]s, which must run.
     pub(crate) async fn start(
         identity: Arc<NodeIdentity>,
         log_dir: &Path,
@@ -104,11 +104,11 @@ impl RaftNode {
     ) -> Result<Self, RaftStartError> {
         let config = config(settings)?;
         let directory = log_dir.join(LOG_NAME);
-        let Opened {
+        let OpenedStorage {
             store,
             machine,
             voters,
-            birth,
+            bootstrap_mode,
             activator,
             supersession,
         } = opening::open(&identity, &directory, (voters, address)).await?;
@@ -127,15 +127,15 @@ impl RaftNode {
             images.clone(),
             SnapshotDirectory::new(directory),
         );
-        let keeper = Keeper::new(
-            (identity, birth, log_dir),
+        let voter_discovery = VoterDiscovery::new(
+            (identity, bootstrap_mode, log_dir),
             raft.clone(),
             store.clone(),
             Arc::clone(&known),
             images.clone(),
             (activator, supersession),
         );
-        keeper.begin_alone().await?;
+        voter_discovery.begin_alone().await?;
         Ok(Self {
             raft,
             store,
@@ -143,13 +143,13 @@ impl RaftNode {
             service,
             quorum_timeout: settings.election_max * 2,
             voters: known,
-            keeper,
+            voter_discovery,
         })
     }
 
     /// What asks the other voters.
-    pub(crate) fn keeper(&self) -> &Keeper {
-        &self.keeper
+    pub(crate) fn voter_discovery(&self) -> &VoterDiscovery {
+        &self.voter_discovery
     }
 
     /// The committed image, after each change.
@@ -165,7 +165,7 @@ impl RaftNode {
         // Whoever takes no part remembers a leader of the past.
         let leader = metrics
             .current_leader
-            .filter(|_| leading || self.keeper.takes_part())
+            .filter(|_| leading || self.voter_discovery.takes_part())
             .and_then(|id| self.name(&metrics, id))
             .map(|id| (id, self.voters.address(id)));
         let own = self.voters.own_raft_id();

@@ -16,16 +16,16 @@ use super::state_machine::StateMachine;
 use super::types::{LogId, StoredMembership, Voter, is_raft_id_of, raft_id_of};
 use super::voters::Voters;
 use crate::identity::NodeIdentity;
-use crate::joins_quorum::Birth;
+use crate::joins_quorum::BootstrapMode;
 use crate::quorum_recovery::{Activator, SupersessionWatch};
 use crate::removal;
 
 /// What Raft is started over.
-pub(super) struct Opened {
+pub(super) struct OpenedStorage {
     pub(super) store: LogStore,
     pub(super) machine: StateMachine,
     pub(super) voters: Voters,
-    pub(super) birth: Birth,
+    pub(super) bootstrap_mode: BootstrapMode,
     pub(super) activator: Activator,
     pub(super) supersession: SupersessionWatch,
 }
@@ -35,7 +35,7 @@ pub(super) async fn open(
     identity: &NodeIdentity,
     directory: &Path,
     (configured, address): (&[(BrokerId, String)], &str),
-) -> Result<Opened, RaftStartError> {
+) -> Result<OpenedStorage, RaftStartError> {
     let log_dir = directory.parent().unwrap_or(directory).to_owned();
     let removed = tokio::task::spawn_blocking(move || {
         finish_interrupted_exchange(&log_dir)?;
@@ -44,7 +44,7 @@ pub(super) async fn open(
     .await
     .map_err(|error| RaftStartError::Raft(error.to_string()))?
     .map_err(|error| RaftStartError::Storage(Box::new(error)))?;
-    let (mut store, mut machine, birth) = tokio::task::spawn_blocking({
+    let (mut store, mut machine, bootstrap_mode) = tokio::task::spawn_blocking({
         let directory = directory.to_owned();
         move || open_files(&directory)
     })
@@ -83,11 +83,11 @@ pub(super) async fn open(
         Ok((voters, activator, supersession))
     };
     match checked.await {
-        Ok((voters, activator, supersession)) => Ok(Opened {
+        Ok((voters, activator, supersession)) => Ok(OpenedStorage {
             store,
             machine,
             voters,
-            birth,
+            bootstrap_mode,
             activator,
             supersession,
         }),
@@ -185,9 +185,9 @@ pub(super) fn now_ms() -> i64 {
 }
 
 /// Opens log and snapshots and checks that together they are whole. Blocking.
-pub(super) fn open_files(directory: &Path) -> Result<(LogStore, StateMachine, Birth), RaftStartError> {
+pub(super) fn open_files(directory: &Path) -> Result<(LogStore, StateMachine, BootstrapMode), RaftStartError> {
     let started = Instant::now();
-    let birth = Birth::load(directory.parent().unwrap_or(directory))
+    let bootstrap_mode = BootstrapMode::load(directory.parent().unwrap_or(directory))
         .map_err(|error| RaftStartError::Storage(Box::new(error)))?;
     let store = LogStore::open(directory, now_ms())?;
     let machine = StateMachine::open(SnapshotDirectory::new(directory.to_owned()))
@@ -220,5 +220,5 @@ pub(super) fn open_files(directory: &Path) -> Result<(LogStore, StateMachine, Bi
         elapsed_ms = started.elapsed().as_millis() as u64,
         "metadata log opened"
     );
-    Ok((store, machine, birth))
+    Ok((store, machine, bootstrap_mode))
 }

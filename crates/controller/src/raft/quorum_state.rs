@@ -155,11 +155,11 @@ pub(crate) struct QuorumStateFile {
     path: PathBuf,
     spare_path: PathBuf,
     /// `None` where the file system cannot make two files change places: each write then opens its own.
-    held: Option<Held>,
+    held: Option<OpenFiles>,
 }
 
 #[derive(Debug)]
-struct Held {
+struct OpenFiles {
     directory: File,
     current: File,
     spare: File,
@@ -183,7 +183,7 @@ impl QuorumStateFile {
         };
         let held = File::open(directory)
             .and_then(|directory| {
-                Ok(Held {
+                Ok(OpenFiles {
                     directory,
                     current: open(&path)?,
                     spare: open(&spare_path)?,

@@ -20,7 +20,7 @@ use super::types::{Raft, Snapshot, SnapshotMeta, TypeConfig, Vote};
 use super::voters::Voters;
 use super::wire;
 use crate::decisions::check_levels;
-use crate::identity::{HelloRefused, NodeIdentity};
+use crate::identity::{HandshakeError, NodeIdentity};
 
 /// Serves `ottla.v1.Raft`.
 #[derive(Clone)]
@@ -58,7 +58,7 @@ impl RaftService {
         let caller = self.identity.check_other(hello)?;
         if let Some(hello) = hello {
             check_levels(&self.images.borrow(), &hello.features).map_err(|why| {
-                HelloRefused::FeatureLevel {
+                HandshakeError::FeatureLevel {
                     caller: caller.node_id,
                     why,
                 }

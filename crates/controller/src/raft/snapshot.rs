@@ -114,7 +114,7 @@ impl SnapshotFile {
             file: &self.file,
             at: 0,
         };
-        let mut input = Checked {
+        let mut input = ChecksummedIo {
             inner: BufReader::with_capacity(1 << 20, reader),
             crc: 0,
         };
@@ -338,7 +338,7 @@ fn file_name(meta: &SnapshotMeta) -> String {
 }
 
 fn write_file(path: &Path, meta: &SnapshotMeta, image: &ClusterImage) -> io::Result<()> {
-    let mut output = Checked {
+    let mut output = ChecksummedIo {
         inner: BufWriter::with_capacity(1 << 20, PacedFile::new(File::create(path)?)),
         crc: 0,
     };
@@ -358,12 +358,12 @@ fn write_file(path: &Path, meta: &SnapshotMeta, image: &ClusterImage) -> io::Res
 }
 
 /// Reads or writes while it adds up the checksum.
-struct Checked<T> {
+struct ChecksummedIo<T> {
     inner: T,
     crc: u32,
 }
 
-impl<W: Write> Checked<W> {
+impl<W: Write> ChecksummedIo<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.crc = crc32c::crc32c_append(self.crc, bytes);
         self.inner.write_all(bytes)
@@ -379,7 +379,7 @@ impl<W: Write> Checked<W> {
     }
 }
 
-impl<R: Read> Checked<R> {
+impl<R: Read> ChecksummedIo<R> {
     fn read_exact(&mut self, bytes: &mut [u8]) -> io::Result<()> {
         self.inner.read_exact(bytes)?;
         self.crc = crc32c::crc32c_append(self.crc, bytes);

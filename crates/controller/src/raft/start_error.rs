@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use protocol::{BrokerId, DirectoryId};
 
-use super::founding::ids;
+use super::bootstrap::ids;
 use super::log_store::LogStoreError;
 
 /// Why a controller's Raft could not be started.

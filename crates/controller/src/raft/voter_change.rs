@@ -12,7 +12,7 @@ pub use super::types::{Membership, Voter};
 
 /// Why the members stay as they are.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ChangeRefused {
+pub enum VoterChangeError {
     /// A node id stands for one disk at a time.
     #[error(
         "controller {node_id} is in the quorum with directory {directory}: where that disk is gone for good, remove it \
@@ -55,14 +55,14 @@ pub fn join(
     directories: &BTreeMap<BrokerId, DirectoryId>,
     raft_id: u64,
     voter: Voter,
-) -> Result<Option<Membership>, ChangeRefused> {
+) -> Result<Option<Membership>, VoterChangeError> {
     let node_id = voter.node_id(raft_id);
     let same = members.nodes().find(|(id, known)| known.node_id(**id) == node_id);
     match same {
         Some((id, _)) if *id == raft_id => return Ok(None),
         Some((_, known)) => {
             let directory = directory_of(node_id, known, directories);
-            return Err(ChangeRefused::Duplicate {
+            return Err(VoterChangeError::Duplicate {
                 node_id,
                 directory: directory.map_or_else(|| "(not known)".to_owned(), |id| id.to_string()),
             });
@@ -86,14 +86,14 @@ pub fn leave(
     members: &Membership,
     directories: &BTreeMap<BrokerId, DirectoryId>,
     (node_id, directory): (BrokerId, Option<DirectoryId>),
-) -> Result<Membership, ChangeRefused> {
+) -> Result<Membership, VoterChangeError> {
     let is_meant = |(id, known): &(&u64, &Voter)| {
         let runs_on = directory_of(node_id, known, directories);
         let fits = directory.is_none_or(|wanted| runs_on.is_none_or(|found| found == wanted));
         known.node_id(**id) == node_id && fits
     };
     let Some((&raft_id, _)) = members.nodes().find(is_meant) else {
-        return Err(ChangeRefused::NotFound {
+        return Err(VoterChangeError::NotFound {
             node_id,
             directory,
             members: describe(members, directories),
@@ -103,7 +103,7 @@ pub fn leave(
     voters.remove(&raft_id);
     nodes.remove(&raft_id);
     if voters.is_empty() {
-        return Err(ChangeRefused::Last(node_id));
+        return Err(VoterChangeError::Last(node_id));
     }
     Ok(next(voters, nodes))
 }
@@ -191,7 +191,7 @@ mod tests {
         assert_eq!(join(&both, &none, id, newcomer), Ok(None));
         let (other, same_id) = voter(102, DirectoryId::random());
         let refused = join(&both, &none, other, same_id).expect_err("the id is taken");
-        assert!(matches!(refused, ChangeRefused::Duplicate { .. }), "{refused}");
+        assert!(matches!(refused, VoterChangeError::Duplicate { .. }), "{refused}");
     }
 
     #[test]
@@ -214,7 +214,7 @@ mod tests {
         without(7, None).expect_err("nobody");
         let alone = without(102, None).expect("found");
         let last = leave(&alone, &pins, (BrokerId(101), None));
-        assert_eq!(last, Err(ChangeRefused::Last(BrokerId(101))));
+        assert_eq!(last, Err(VoterChangeError::Last(BrokerId(101))));
     }
 
     #[test]

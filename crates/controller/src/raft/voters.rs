@@ -15,7 +15,7 @@ use protocol::grpc::v1::InternalHello;
 use protocol::{BrokerId, DirectoryId};
 
 use super::types::{Voter, is_raft_id_of};
-use crate::identity::{HelloRefused, NodeIdentity, Peer};
+use crate::identity::{HandshakeError, NodeIdentity, Peer};
 
 /// The members, as this controller knows them; shared by all that talk to them.
 pub(crate) struct Voters {
@@ -27,11 +27,11 @@ pub(crate) struct Voters {
     own_address: String,
     /// `controller.quorum.voters` of this node.
     configured: BTreeMap<BrokerId, String>,
-    known: Mutex<Known>,
+    known: Mutex<KnownVoters>,
 }
 
 #[derive(Default)]
-struct Known {
+struct KnownVoters {
     /// Whom Raft's ids mean, as the log has said.
     names: BTreeMap<u64, BrokerId>,
     /// The directories of members, as the log says.
@@ -40,12 +40,12 @@ struct Known {
     pinned: BTreeMap<BrokerId, DirectoryId>,
     /// Who answers under a voter's id with another directory.
     strangers: BTreeMap<BrokerId, DirectoryId>,
-    places: BTreeMap<BrokerId, Place>,
+    places: BTreeMap<BrokerId, VoterAddresses>,
     /// Why this controller is in the quorum no more.
     removed: Option<String>,
 }
 
-impl Known {
+impl KnownVoters {
     fn directory_of(&self, member: BrokerId) -> Option<DirectoryId> {
         self.logged
             .get(&member)
@@ -56,7 +56,7 @@ impl Known {
 
 /// Where a member may be reached.
 #[derive(Default)]
-struct Place {
+struct VoterAddresses {
     /// As the metadata log says.
     member: String,
     /// As the member says itself.
@@ -67,7 +67,7 @@ struct Place {
     proven: bool,
 }
 
-impl Place {
+impl VoterAddresses {
     /// In the order in which they are tried.
     fn candidates(&self, configured: Option<&String>) -> Vec<String> {
         let mut all: Vec<String> = Vec::with_capacity(3);
@@ -104,10 +104,10 @@ impl Voters {
             own_raft_id,
             own_address: own_address.to_owned(),
             configured: configured.iter().cloned().collect(),
-            known: Mutex::new(Known {
+            known: Mutex::new(KnownVoters {
                 names: BTreeMap::from([(own_raft_id, identity.node_id)]),
                 pinned,
-                ..Known::default()
+                ..KnownVoters::default()
             }),
         }
     }
@@ -188,18 +188,18 @@ impl Voters {
         caller: &Peer,
         hello: &InternalHello,
         blank: bool,
-    ) -> Result<(), HelloRefused> {
+    ) -> Result<(), HandshakeError> {
         // Commit b4c8e7f knows members by their node ids alone.
         let meant = hello.expected_raft_id.unwrap_or_else(|| self.own.get() as u64);
         if meant != self.own_raft_id {
-            return Err(HelloRefused::OtherMember {
+            return Err(HandshakeError::OtherMember {
                 caller: caller.node_id,
                 own: self.own,
                 directory: self.own_directory,
             });
         }
         if blank && hello.expected_directory_id.is_empty() {
-            return Err(HelloRefused::Blank {
+            return Err(HandshakeError::Blank {
                 caller: caller.node_id,
                 own: self.own,
                 directory: self.own_directory,
@@ -216,7 +216,7 @@ impl Voters {
                 if is_known_by_directory {
                     return Ok(());
                 }
-                Err(HelloRefused::OtherDirectory {
+                Err(HandshakeError::OtherDirectory {
                     caller: caller.node_id,
                     found: caller.directory_id,
                     expected,
@@ -403,7 +403,7 @@ mod tests {
             refused.to_string().contains(&other.directory_id.to_string()),
             "{refused}"
         );
-        assert!(matches!(greet(&other, true), Err(HelloRefused::Blank { .. })));
+        assert!(matches!(greet(&other, true), Err(HandshakeError::Blank { .. })));
 
         let hello = voters.hello(&me, other.node_id, Some(102));
         assert_eq!(
@@ -434,7 +434,7 @@ mod tests {
         assert_eq!(greet(Some(raft_id)), Ok(()));
         for other in [None, Some(101)] {
             let refused = greet(other).expect_err("it is meant for the voter of another disk");
-            assert!(matches!(refused, HelloRefused::OtherMember { .. }), "{refused}");
+            assert!(matches!(refused, HandshakeError::OtherMember { .. }), "{refused}");
         }
 
         voters.know(BTreeMap::new(), BTreeMap::from([(new.node_id, new.directory_id)]));

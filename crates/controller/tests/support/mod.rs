@@ -39,7 +39,7 @@ use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Response, Status, Streaming};
 
 /// A condition that has not come true by then never will.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// Nobody is taken for silent while a test runs, however busy the machine is.
 pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(60);
 const ASK_AGAIN: Duration = Duration::from_millis(10);
@@ -179,7 +179,7 @@ impl Quorum {
 
     /// Waits until one of the controllers is active, and says which.
     pub(crate) async fn active(&self) -> usize {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             for (i, running) in self.running() {
                 if running.handle.active().borrow().is_self {
@@ -201,7 +201,7 @@ impl Quorum {
     /// Lets the broker register with whoever is active and waits until it is unfenced; says who is active. It asks
     /// again where there is an election meanwhile, or another process with its id that has only just died.
     pub(crate) async fn join(&self, broker: &mut FakeBroker) -> usize {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let active = self.active().await;
             let joined = timeout_at(deadline, broker.try_join(self.seats[active].address)).await;
@@ -219,7 +219,7 @@ impl Quorum {
             let views = self.running().map(|(_, running)| running.handle.active());
             views.map(|view| view.borrow().clone()).collect::<Vec<_>>()
         };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             self.active().await;
             let before = views();
@@ -238,7 +238,7 @@ impl Quorum {
         wanted: impl FnMut(&Arc<ClusterImage>) -> bool,
     ) -> Arc<ClusterImage> {
         let mut images = self.handle(i).images();
-        let image = timeout(PATIENCE, images.wait_for(wanted))
+        let image = timeout(TIMEOUT, images.wait_for(wanted))
             .await
             .expect("the image appears in time")
             .expect("the controller runs");
@@ -247,7 +247,7 @@ impl Quorum {
 
     pub(crate) async fn view(&self, i: usize, wanted: impl FnMut(&ActiveView) -> bool) -> ActiveView {
         let mut views = self.handle(i).active();
-        let view = timeout(PATIENCE, views.wait_for(wanted))
+        let view = timeout(TIMEOUT, views.wait_for(wanted))
             .await
             .expect("the view appears in time")
             .expect("the controller runs");
@@ -431,7 +431,7 @@ impl FakeBroker {
                 self.next_message().await.unwrap();
             }
         };
-        timeout(PATIENCE, all)
+        timeout(TIMEOUT, all)
             .await
             .expect("the broker gets there in time");
     }
@@ -562,7 +562,7 @@ pub(crate) async fn wait_for<T: Clone + Send + Sync>(
     watched: &mut watch::Receiver<T>,
     wanted: impl FnMut(&T) -> bool,
 ) -> T {
-    let value = timeout(PATIENCE, watched.wait_for(wanted))
+    let value = timeout(TIMEOUT, watched.wait_for(wanted))
         .await
         .expect("it comes in time")
         .expect("its sender lives");

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
-use super::{PATIENCE, SESSION_TIMEOUT, cluster_id, raft_settings};
+use super::{TIMEOUT, SESSION_TIMEOUT, cluster_id, raft_settings};
 
 /// A controller's disk and port.
 pub(crate) struct Seat {
@@ -109,7 +109,7 @@ impl Running {
     /// Waits until it knows of an active controller, and says whose id and address it names.
     pub(crate) async fn active(&self) -> (BrokerId, String) {
         let mut active = self.handle.active();
-        let view = timeout(PATIENCE, active.wait_for(|view| view.active.is_some()));
+        let view = timeout(TIMEOUT, active.wait_for(|view| view.active.is_some()));
         let active = view.await.unwrap().unwrap().active.clone().unwrap();
         (active.node_id, active.address)
     }
@@ -118,11 +118,11 @@ impl Running {
     pub(crate) async fn waits(&self, word: &str) -> String {
         let mut waits = self.handle.waits();
         let said = |why: &Option<String>| why.as_ref().is_some_and(|why| why.contains(word));
-        let why = timeout(PATIENCE, waits.wait_for(said)).await;
+        let why = timeout(TIMEOUT, waits.wait_for(said)).await;
         let why = why.unwrap_or_else(|_| panic!("it never says {word}: {:?}", self.handle.waits().borrow()));
         let mut active = self.handle.active();
         let nobody = active.wait_for(|view| view.active.is_none());
-        timeout(PATIENCE, nobody).await.unwrap().unwrap();
+        timeout(TIMEOUT, nobody).await.unwrap().unwrap();
         why.unwrap().clone().unwrap()
     }
 }

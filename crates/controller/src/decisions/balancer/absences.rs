@@ -17,16 +17,16 @@ const BRIEF_MS: u64 = 900_000;
 const DESTINATION_TIMEOUT_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Absences {
+pub(super) struct DowntimeTracker {
     /// `None`: nobody's replicas are given up.
     delay_ms: Option<u64>,
-    away: BTreeMap<BrokerId, Away>,
+    away: BTreeMap<BrokerId, BrokerDowntime>,
     is_outage: bool,
     has_observed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Away {
+struct BrokerDowntime {
     since: Now,
     back_since: Option<Now>,
     /// Its replicas are being replaced. Later failures of other brokers do not stop that.
@@ -43,7 +43,7 @@ pub(super) fn unregistered(image: &ClusterImage) -> impl Iterator<Item = BrokerI
     holders.filter(|id| !image.brokers.contains_key(id))
 }
 
-impl Absences {
+impl DowntimeTracker {
     /// Notes who is away now.
     pub(super) fn observe(&mut self, image: &ClusterImage, delay: Option<Duration>, now: Now) {
         self.delay_ms = delay.map(|delay| u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
@@ -57,7 +57,7 @@ impl Absences {
         for broker in image.brokers.values() {
             if broker.fenced {
                 let inherited = inherited.contains(&broker.id);
-                let away = Away {
+                let away = BrokerDowntime {
                     since: now,
                     back_since: None,
                     given_up: inherited,
@@ -122,7 +122,7 @@ impl Absences {
         away.is_some_and(|away| now >= away.since.plus(timeout))
     }
 
-    fn absent(&self) -> impl Iterator<Item = (BrokerId, &Away)> {
+    fn absent(&self) -> impl Iterator<Item = (BrokerId, &BrokerDowntime)> {
         let away = self.away.iter().map(|(&id, away)| (id, away));
         away.filter(|(_, away)| away.back_since.is_none())
     }
@@ -170,7 +170,7 @@ impl Absences {
     }
 }
 
-impl Away {
+impl BrokerDowntime {
     /// The rest of the delay; `None` if recovery is turned off.
     fn recovery_in_ms(&self, delay_ms: Option<u64>, now: Now) -> Option<u64> {
         let left = self.since.plus(delay_ms?).0.saturating_sub(now.0);

@@ -4,7 +4,7 @@ use metadata::{BrokerRegistration, PartitionRegistration};
 use protocol::{BrokerId, TopicPartition};
 
 use super::{Obstacle, Round, operators};
-use crate::decisions::free_space::Fit;
+use crate::decisions::free_space::DiskFit;
 
 /// Why no broker can take a replica now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(super) enum NoDestination {
 }
 
 /// A replica that needs another broker.
-pub(super) struct Vacancy<'a> {
+pub(super) struct ReplicaToReplace<'a> {
     pub(super) tp: TopicPartition,
     pub(super) partition: &'a PartitionRegistration,
     /// The partition's target replicas so far, including `replaced`.
@@ -25,7 +25,7 @@ pub(super) struct Vacancy<'a> {
 
 /// A broker for a replica that has to move. It shares a rack with another replica only if no other rack can take it
 /// and none is merely restarting.
-pub(super) fn choose(round: &Round<'_>, vacancy: &Vacancy<'_>) -> Result<BrokerId, NoDestination> {
+pub(super) fn choose(round: &Round<'_>, vacancy: &ReplicaToReplace<'_>) -> Result<BrokerId, NoDestination> {
     let (new_racks, used_racks) = candidates(round, vacancy);
     if let Some(decided) = best(round, vacancy, &new_racks, |_| true) {
         return decided;
@@ -45,7 +45,7 @@ pub(super) fn choose(round: &Round<'_>, vacancy: &Vacancy<'_>) -> Result<BrokerI
 /// A broker in a rack that the partition is not in yet, for a move that is not urgent.
 pub(super) fn choose_in_new_rack(
     round: &Round<'_>,
-    vacancy: &Vacancy<'_>,
+    vacancy: &ReplicaToReplace<'_>,
 ) -> Result<BrokerId, NoDestination> {
     let (new_racks, _) = candidates(round, vacancy);
     let allowed = |id| round.allows_optional_move(vacancy.tp, vacancy.replaced, id);
@@ -56,7 +56,7 @@ pub(super) fn choose_in_new_rack(
 /// The brokers that could hold the replica, dead or alive: those in racks that no remaining replica is in, and the rest.
 fn candidates<'a>(
     round: &Round<'a>,
-    vacancy: &Vacancy<'_>,
+    vacancy: &ReplicaToReplace<'_>,
 ) -> (Vec<&'a BrokerRegistration>, Vec<&'a BrokerRegistration>) {
     let brokers = &round.view.image.brokers;
     let by_operator = operators::is_reassigning(round.view.image, vacancy.tp);
@@ -76,11 +76,11 @@ fn candidates<'a>(
 /// The best of the brokers; `None` if none of them can take the replica, now or after its other copies.
 fn best(
     round: &Round<'_>,
-    vacancy: &Vacancy<'_>,
+    vacancy: &ReplicaToReplace<'_>,
     brokers: &[&BrokerRegistration],
     allowed: impl Fn(BrokerId) -> bool,
 ) -> Option<Result<BrokerId, NoDestination>> {
-    let Vacancy { tp, partition, .. } = *vacancy;
+    let ReplicaToReplace { tp, partition, .. } = *vacancy;
     let live = || {
         let live = brokers.iter().filter(|broker| broker.is_eligible());
         live.map(|broker| broker.id).filter(|&id| id != vacancy.replaced)
@@ -100,7 +100,7 @@ fn best(
             && !round.is_avoided(tp, id)
             && allowed(id);
         let fit = is_possible.then(|| round.placer.space.fit(id, tp));
-        fit.filter(|&fit| fit != Fit::TooLarge)
+        fit.filter(|&fit| fit != DiskFit::TooLarge)
     };
     let ranked = live()
         .filter(|&id| round.has_capacity(id))
@@ -108,15 +108,15 @@ fn best(
     let busy = || live().filter(|&id| !round.has_capacity(id)).filter_map(fit);
     match ranked.min() {
         // A tight disk must not get replicas just because the roomy ones are busy.
-        Some((Fit::Tight, ..)) if busy().any(|fit| fit == Fit::Ample) => Some(Err(NoDestination::Busy)),
+        Some((DiskFit::Tight, ..)) if busy().any(|fit| fit == DiskFit::Ample) => Some(Err(NoDestination::Busy)),
         Some((.., id)) => Some(Ok(id)),
         None => busy().next().map(|_| Err(NoDestination::Busy)),
     }
 }
 
 /// Why none of these brokers can take the replica.
-fn obstacle(round: &Round<'_>, vacancy: &Vacancy<'_>, brokers: &[&BrokerRegistration]) -> Obstacle {
-    let Vacancy { tp, partition, .. } = *vacancy;
+fn obstacle(round: &Round<'_>, vacancy: &ReplicaToReplace<'_>, brokers: &[&BrokerRegistration]) -> Obstacle {
+    let ReplicaToReplace { tp, partition, .. } = *vacancy;
     let others = brokers.iter().filter(|broker| broker.id != vacancy.replaced);
     let (live, down): (Vec<&BrokerRegistration>, Vec<_>) =
         others.copied().partition(|broker| broker.is_eligible());

@@ -31,8 +31,8 @@ use metadata::{
 };
 use protocol::{BrokerId, TopicPartition, features::REASSIGNMENT};
 
-use self::absences::Absences;
-use self::operators::NamedWhileDown;
+use self::absences::DowntimeTracker;
+use self::operators::PinnedWhileDown;
 pub use self::report::{Absent, Balance, Move, Obstacle, Reason, Stuck};
 use self::round::Round;
 pub use self::stalls::stalled_reassignments;
@@ -46,8 +46,8 @@ const AVOID_MS: u64 = 600_000;
 /// The balancer's memory, which lasts as long as one claim.
 #[derive(Debug, Default)]
 pub struct Balancer {
-    absences: Absences,
-    named_while_down: NamedWhileDown,
+    absences: DowntimeTracker,
+    named_while_down: PinnedWhileDown,
     /// What brokers got for evenness' sake, and until when it stays with them.
     resting: BTreeMap<(TopicPartition, BrokerId), Now>,
     /// Destinations that ran out of space, and until when they are not tried again.

@@ -46,15 +46,15 @@ pub(super) fn named_while_drained(image: &ClusterImage, tp: TopicPartition) -> &
 ///
 /// A new active controller does not know when a broker went down, and assumes this of every pinned broker that is down.
 #[derive(Debug, Default)]
-pub(super) struct NamedWhileDown(BTreeMap<TopicPartition, Grace>);
+pub(super) struct PinnedWhileDown(BTreeMap<TopicPartition, GracePeriod>);
 
 #[derive(Debug)]
-struct Grace {
+struct GracePeriod {
     brokers: Vec<BrokerId>,
     ends: Now,
 }
 
-impl NamedWhileDown {
+impl PinnedWhileDown {
     /// Looks at a partition that differs between two images.
     pub(super) fn observe(
         &mut self,
@@ -76,7 +76,7 @@ impl NamedWhileDown {
         if brokers.is_empty() {
             self.0.remove(&tp);
         } else {
-            self.0.insert(tp, Grace { brokers, ends });
+            self.0.insert(tp, GracePeriod { brokers, ends });
         }
     }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::PartitionRegistration;
 use protocol::{BrokerId, TopicPartition};
 
-use super::destinations::{self, NoDestination, Vacancy};
+use super::destinations::{self, NoDestination, ReplicaToReplace};
 use super::{Obstacle, Reason, Round, operators};
 
 #[derive(Debug, Default)]
@@ -99,7 +99,7 @@ fn separate(
         round.stuck.push(tp, replaced, Obstacle::SharedRackBalancingOff);
         return;
     }
-    let vacancy = Vacancy {
+    let vacancy = ReplicaToReplace {
         tp,
         partition,
         target: replicas,

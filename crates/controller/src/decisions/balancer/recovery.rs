@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use metadata::{PartitionRegistration, configs::is_drained};
 use protocol::{BrokerId, TopicPartition};
 
-use super::destinations::{self, NoDestination, Vacancy};
-use super::operators::{self, NamedWhileDown};
+use super::destinations::{self, NoDestination, ReplicaToReplace};
+use super::operators::{self, PinnedWhileDown};
 use super::{Obstacle, Reason, Round};
 
 /// Starts as many moves as the brokers can take, first for the partitions with the smallest ISR.
-pub(super) fn recover(round: &mut Round<'_>, named_while_down: &NamedWhileDown) {
+pub(super) fn recover(round: &mut Round<'_>, named_while_down: &PinnedWhileDown) {
     let image = round.view.image;
     let on_leaving = round
         .leaving
@@ -48,7 +48,7 @@ fn repair(
     round: &mut Round<'_>,
     tp: TopicPartition,
     partition: &PartitionRegistration,
-    named_while_down: &NamedWhileDown,
+    named_while_down: &PinnedWhileDown,
 ) {
     let (before, original) = (partition.target(), partition.original());
     let mut unusable = before.clone();
@@ -75,7 +75,7 @@ fn repair(
         let instead = if withdrawal.is_some() && in_progress.is_some_and(Reason::is_optional) {
             withdrawal
         } else {
-            let vacancy = Vacancy {
+            let vacancy = ReplicaToReplace {
                 tp,
                 partition,
                 target: &target,
@@ -116,7 +116,7 @@ fn overrides_drain(round: &Round<'_>, tp: TopicPartition, id: BrokerId) -> bool 
 
 /// A replica that an operator is removing takes the place of a lost one if no other broker can, and the reassignment
 /// has nothing left to copy. It would never complete otherwise.
-fn last_resort(round: &Round<'_>, vacancy: &Vacancy<'_>, none: NoDestination) -> Option<BrokerId> {
+fn last_resort(round: &Round<'_>, vacancy: &ReplicaToReplace<'_>, none: NoDestination) -> Option<BrokerId> {
     let partition = vacancy.partition;
     let is_temporary = matches!(
         none,
@@ -138,7 +138,7 @@ fn must_be_replaced(
     tp: TopicPartition,
     partition: &PartitionRegistration,
     id: BrokerId,
-    named_while_down: &NamedWhileDown,
+    named_while_down: &PinnedWhileDown,
 ) -> bool {
     let image = round.view.image;
     let is_new = |id: &BrokerId| {

@@ -6,7 +6,7 @@ use metadata::{AssignmentOrigin, configs::is_drained};
 use protocol::grpc::v1::{MetadataRecord, MoveReason};
 use protocol::{BrokerId, TopicPartition};
 
-use super::absences::Absences;
+use super::absences::DowntimeTracker;
 use super::report::StuckList;
 use super::{Move, Obstacle, Reason, operators};
 use crate::decisions::{Now, Placer, View, free_space::copies_without_space, reassignments::reassign};
@@ -18,7 +18,7 @@ const COPIES_PER_BROKER: usize = 10;
 pub(super) struct Round<'a> {
     pub(super) view: View<'a>,
     pub(super) now: Now,
-    pub(super) absences: &'a Absences,
+    pub(super) absences: &'a DowntimeTracker,
     pub(super) placer: Placer<'a>,
     /// Brokers that replicas are to leave: gone for long, unregistered or drained.
     pub(super) leaving: BTreeSet<BrokerId>,
@@ -38,7 +38,7 @@ pub(super) struct Round<'a> {
 impl<'a> Round<'a> {
     pub(super) fn new(
         view: View<'a>,
-        absences: &'a Absences,
+        absences: &'a DowntimeTracker,
         avoided: &'a BTreeMap<(TopicPartition, BrokerId), Now>,
         now: Now,
         seed: u64,

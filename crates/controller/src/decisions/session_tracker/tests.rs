@@ -237,7 +237,7 @@ fn news_of_an_old_session_means_nothing() {
     assert_eq!(tracker.disconnected(B, old, Now(11)), []);
     assert_eq!(
         tracker.heartbeat(B, old, Offset(1), false, Now(12)),
-        Err(SessionOver)
+        Err(SessionEnded)
     );
     assert_eq!(tracker.heartbeat(B, new, Offset(1), false, Now(12)), Ok(vec![]));
 }
@@ -249,6 +249,6 @@ fn a_connected_broker_that_falls_silent_is_fenced_and_its_session_is_over() {
     assert_eq!(tracker.tick(Now(3000)), [SessionAction::Fence(B)]);
     assert_eq!(
         tracker.heartbeat(B, id, Offset(1), true, Now(3001)),
-        Err(SessionOver)
+        Err(SessionEnded)
     );
 }

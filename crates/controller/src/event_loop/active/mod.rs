@@ -17,10 +17,10 @@ use metadata::{ClusterImage, configs::NodeDefaults};
 use protocol::grpc::v1::{ControllerAddress, MetadataRecord};
 use protocol::{BrokerId, ClaimId, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, LineageId, Offset};
 
-use super::batch::{Group, Packed};
-use super::operation::{Decided, Operation, Settled};
+use super::batch::{RecordGroup, PackedEntry};
+use super::operation::{Decided, Operation, CommitOutcome};
 use super::session_messages::{Applied, OpenSession, SessionEnd};
-use super::waiting::{Link, Waiting};
+use super::waiting::{SessionLink, CommitWaiter};
 use crate::decisions::{
     self, Balance, Balancer, BrokerError, ClusterClock, DiskUsage, Now, Outcome, ReplicaLimits,
     SessionAction, SessionId, SessionTracker, View,
@@ -75,12 +75,12 @@ pub(super) struct Active {
     speculative: ClusterImage,
     tracker: SessionTracker,
     clocks: ClusterClock,
-    links: BTreeMap<BrokerId, Link>,
+    links: BTreeMap<BrokerId, SessionLink>,
     replica_limits: ReplicaLimits,
     balancer: Balancer,
-    decided: Vec<Group<Waiting>>,
+    decided: Vec<RecordGroup<CommitWaiter>>,
     /// Entries that are to be proposed, in order.
-    packed: VecDeque<Packed<Waiting>>,
+    packed: VecDeque<PackedEntry<CommitWaiter>>,
     /// The number of the claim's last entry that was proposed; 0 while they have none.
     sequence: u64,
     effects: Vec<Effect>,
@@ -127,7 +127,7 @@ impl Active {
     fn begin(&mut self) {
         self.complete_founding();
         let Outcome { records, .. } = decisions::publish_agreed_defaults(self.view());
-        self.take(records, Waiting::Nobody);
+        self.take(records, CommitWaiter::Nobody);
     }
 
     /// What there is to do since the last call.
@@ -143,7 +143,7 @@ impl Active {
     /// A request.
     pub(super) fn operate(&mut self, operation: Box<dyn Operation>) {
         let Decided { records, answer } = operation.decide(self.view());
-        self.take(records, Waiting::Answer(answer));
+        self.take(records, CommitWaiter::ResponseCallback(answer));
     }
 
     /// The time moved on.
@@ -161,7 +161,7 @@ impl Active {
             self.lineage,
             &self.first_credentials,
         );
-        self.take(records, Waiting::Nobody);
+        self.take(records, CommitWaiter::Nobody);
     }
 
     /// Hands leaderships back to preferred leaders.
@@ -170,7 +170,7 @@ impl Active {
         if outcome.reply > 0 {
             tracing::info!(partitions = outcome.reply, "preferred leaders take over");
         }
-        self.take(outcome.records, Waiting::Nobody);
+        self.take(outcome.records, CommitWaiter::Nobody);
     }
 
     /// Moves replicas off brokers that are gone or drained, and evens out the others. Says what it goes by.
@@ -180,7 +180,7 @@ impl Active {
         if let Some(first) = reply.first() {
             tracing::info!(partitions = reply.len(), why = %first.reason, "replicas move");
         }
-        self.take(records, Waiting::Nobody);
+        self.take(records, CommitWaiter::Nobody);
         let balance = balancer.report(self.view(), now);
         self.balancer = balancer;
         balance
@@ -273,7 +273,7 @@ impl Active {
         if !records.is_empty() {
             tracing::info!(%broker, changes = records.len(), "fencing a broker");
         }
-        self.take(records, Waiting::Nobody);
+        self.take(records, CommitWaiter::Nobody);
         if let Some(link) = self.links.remove(&broker) {
             link.end(SessionEnd::Fenced);
         }
@@ -281,25 +281,25 @@ impl Active {
 
     fn decide(&mut self, decision: impl FnOnce(View<'_>) -> Result<Outcome<()>, BrokerError>) {
         match decision(self.view()) {
-            Ok(Outcome { records, .. }) => self.take(records, Waiting::Nobody),
+            Ok(Outcome { records, .. }) => self.take(records, CommitWaiter::Nobody),
             // The broker registered again since; its new session tells what there is to tell.
             Err(error) => tracing::debug!(%error, "a decision about a broker came too late"),
         }
     }
 
     /// Folds what was decided into the speculation and keeps it for the next proposal.
-    fn take(&mut self, records: Vec<MetadataRecord>, waiting: Waiting) {
-        if records.is_empty() && matches!(waiting, Waiting::Nobody) {
+    fn take(&mut self, records: Vec<MetadataRecord>, waiting: CommitWaiter) {
+        if records.is_empty() && matches!(waiting, CommitWaiter::Nobody) {
             return;
         }
         match self.speculative.speculate(&records) {
             Ok(image) => {
                 self.speculative = image;
-                self.decided.push(Group { records, waiting });
+                self.decided.push(RecordGroup { records, waiting });
             }
             Err(error) => {
                 tracing::error!(%error, "a decision contradicts the metadata; it is not proposed");
-                waiting.fail(Settled::Contradiction(error.to_string()));
+                waiting.fail(CommitOutcome::Contradiction(error.to_string()));
             }
         }
     }

@@ -9,18 +9,18 @@ use protocol::features::NUMBERED_ENTRIES;
 use protocol::grpc::v1::MetadataEntry;
 
 use super::{Active, founding};
-use crate::event_loop::batch::{ENTRY_BYTES, Packed, pack};
-use crate::event_loop::operation::Settled;
-use crate::event_loop::waiting::Waiting;
+use crate::event_loop::batch::{ENTRY_BYTES, PackedEntry, pack};
+use crate::event_loop::operation::CommitOutcome;
+use crate::event_loop::waiting::CommitWaiter;
 
 /// What the event loop does next with what was decided.
 pub(in crate::event_loop) enum Next {
     /// Nothing, for now.
     Nothing,
     /// Propose this entry, for which these wait.
-    Propose(Box<MetadataEntry>, Vec<Waiting>),
+    Propose(Box<MetadataEntry>, Vec<CommitWaiter>),
     /// Nothing changes, but what is in flight must hold before these are told.
-    Unchanged(Vec<Waiting>),
+    Unchanged(Vec<CommitWaiter>),
 }
 
 impl Active {
@@ -35,7 +35,7 @@ impl Active {
         if self.packed.is_empty() {
             self.packed = pack(std::mem::take(&mut self.decided), ENTRY_BYTES).into();
         }
-        let Some(Packed { records, waiting }) = self.packed.pop_front() else {
+        let Some(PackedEntry { records, waiting }) = self.packed.pop_front() else {
             return Next::Nothing;
         };
         if records.is_empty() {
@@ -55,7 +55,7 @@ impl Active {
         let packed = std::mem::take(&mut self.packed);
         let packed = packed.into_iter().flat_map(|entry| entry.waiting);
         for waiting in packed.chain(decided.into_iter().map(|group| group.waiting)) {
-            waiting.fail(Settled::NotController);
+            waiting.fail(CommitOutcome::NotController);
         }
     }
 }

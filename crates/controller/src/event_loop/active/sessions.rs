@@ -11,8 +11,8 @@ use tokio::sync::watch;
 
 use super::{Active, Effect};
 use crate::decisions::{self, Now, Outcome, ProbeResult, Registered, SessionId};
-use crate::event_loop::session_messages::{OpenSession, OpenedSession, SessionEnd, SessionRefusal, Signal};
-use crate::event_loop::waiting::{Link, PendingSession, Waiting};
+use crate::event_loop::session_messages::{OpenSession, OpenedSession, SessionEnd, OpenSessionError, SessionSignal};
+use crate::event_loop::waiting::{SessionLink, PendingSession, CommitWaiter};
 
 impl Active {
     /// A broker asks for a session. `committed` is the committed image, `next_offset` at most the offset
@@ -26,14 +26,14 @@ impl Active {
     ) {
         let register = &open.register;
         let refuse = |open: OpenSession, code: ErrorCode, message: String| {
-            let _ = open.reply.send(Err(SessionRefusal::Refused(KafkaError {
+            let _ = open.reply.send(Err(OpenSessionError::Refused(KafkaError {
                 code: code.code().into(),
                 message,
             })));
         };
         if register.highest_controller_epoch > self.epoch.get() {
             // The broker has obeyed a later controller: this one is deposed and does not know it yet.
-            let _ = open.reply.send(Err(SessionRefusal::NotActive));
+            let _ = open.reply.send(Err(OpenSessionError::NotActive));
             return;
         }
         if register.metadata_offset > committed.offset.map_or(-1, Offset::get) {
@@ -67,7 +67,7 @@ impl Active {
         match decisions::register(self.view(), register, next_epoch, false) {
             Err(error) => {
                 let refusal = decisions::kafka_error(&error);
-                let _ = open.reply.send(Err(SessionRefusal::Refused(refusal)));
+                let _ = open.reply.send(Err(OpenSessionError::Refused(refusal)));
             }
             Ok(Outcome { records, reply }) => {
                 self.replica_limits.note(broker, register.max_replicas);
@@ -77,7 +77,7 @@ impl Active {
                     internal_address: open.register.internal_address,
                     reply: open.reply,
                 };
-                self.take(records, Waiting::Session(Box::new(pending)));
+                self.take(records, CommitWaiter::Session(Box::new(pending)));
             }
         }
     }
@@ -88,7 +88,7 @@ impl Active {
         let error = decisions::RegisterError::Duplicate { broker };
         let _ = open
             .reply
-            .send(Err(SessionRefusal::Refused(decisions::kafka_error(&error))));
+            .send(Err(OpenSessionError::Refused(decisions::kafka_error(&error))));
     }
 
     /// A registration is committed: the session begins.
@@ -107,7 +107,7 @@ impl Active {
             .is_some_and(|known| known.epoch == epoch);
         if !current {
             // Another incarnation registered meanwhile.
-            pending.refuse(SessionRefusal::NotActive);
+            pending.refuse(OpenSessionError::NotActive);
             return;
         }
         let session = self.tracker.connected(
@@ -118,7 +118,7 @@ impl Active {
             committed_at,
             now,
         );
-        let signal = watch::Sender::new(Signal::default());
+        let signal = watch::Sender::new(SessionSignal::default());
         let opened = OpenedSession {
             broker,
             session,
@@ -127,7 +127,7 @@ impl Active {
             controller_epoch: self.epoch,
             signal: signal.subscribe(),
         };
-        let link = Link {
+        let link = SessionLink {
             session,
             broker_epoch: epoch,
             catch_up_to: committed_at,
@@ -271,7 +271,7 @@ impl Active {
     }
 
     /// What a broker is told of itself. The time is told in answer to heartbeats alone: elsewhere it would be old.
-    pub(super) fn state_of(&self, broker: BrokerId, link: &Link, committed: &ClusterImage) -> BrokerState {
+    pub(super) fn state_of(&self, broker: BrokerId, link: &SessionLink, committed: &ClusterImage) -> BrokerState {
         let registered = committed
             .brokers
             .get(&broker)

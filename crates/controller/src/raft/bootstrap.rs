@@ -19,19 +19,19 @@ const RECOVERED_AHEAD: i64 = ENTRIES_AHEAD as i64 / 2;
 
 /// A voter's response to an identity probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum VoterResponse {
     /// The voter did not respond.
     Silent,
     /// The voter rejected this node for this reason, or a different node responded at its address.
     Refused(String),
     /// The voter's directory id and quorum status. The status is `None` for an older release, which does not report it
     /// and has a log from its first start.
-    Greeted(DirectoryId, Option<Standing>),
+    Greeted(DirectoryId, Option<QuorumStatus>),
 }
 
 /// The quorum status that a controller reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct QuorumStatus {
     /// Whether it has voted or has log entries.
     pub(crate) has_log: bool,
     /// The voters that it knows, with their directory ids if known.
@@ -44,7 +44,7 @@ pub(crate) struct Standing {
     pub(crate) removed: bool,
 }
 
-impl From<&QuorumStanding> for Standing {
+impl From<&QuorumStanding> for QuorumStatus {
     fn from(standing: &QuorumStanding) -> Self {
         let members = |members: &[QuorumVoter]| {
             let members = members.iter().map(|member| {
@@ -68,16 +68,16 @@ impl From<&QuorumStanding> for Standing {
 
 /// What a blank controller does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Decision {
+pub(crate) enum BootstrapDecision {
     /// Bootstrap the quorum with these voters and directory ids.
-    Found(BTreeMap<BrokerId, DirectoryId>),
+    Bootstrap(BTreeMap<BrokerId, DirectoryId>),
     /// Wait, for this reason.
-    Wait(Waits),
+    Wait(WaitReason),
 }
 
 /// Why a blank controller waits, and what the operator can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Waits {
+pub(crate) enum WaitReason {
     #[error("the quorum of controller {0} takes this one in")]
     TakenIn(BrokerId),
     #[error(
@@ -176,28 +176,28 @@ pub(crate) fn decide(
     own: BrokerId,
     directory: DirectoryId,
     list: &BTreeSet<BrokerId>,
-    answers: &BTreeMap<BrokerId, Answer>,
-) -> Decision {
+    answers: &BTreeMap<BrokerId, VoterResponse>,
+) -> BootstrapDecision {
     // Evidence of an existing quorum takes precedence.
     if let Some(waits) = existing_quorum(own, directory, answers) {
-        return Decision::Wait(waits);
+        return BootstrapDecision::Wait(waits);
     }
     let mut directories = BTreeMap::from([(own, directory)]);
     let mut silent = BTreeSet::new();
     for &voter in list.iter().filter(|voter| **voter != own) {
-        match answers.get(&voter).unwrap_or(&Answer::Silent) {
-            Answer::Silent => {
+        match answers.get(&voter).unwrap_or(&VoterResponse::Silent) {
+            VoterResponse::Silent => {
                 silent.insert(voter);
             }
-            Answer::Refused(reason) => {
+            VoterResponse::Refused(reason) => {
                 let reason = reason.clone();
-                return Decision::Wait(Waits::Refused { voter, reason });
+                return BootstrapDecision::Wait(WaitReason::Refused { voter, reason });
             }
-            Answer::Greeted(_, None) => return Decision::Wait(Waits::OlderRelease(voter)),
-            Answer::Greeted(theirs, Some(standing)) => {
+            VoterResponse::Greeted(_, None) => return BootstrapDecision::Wait(WaitReason::OlderRelease(voter)),
+            VoterResponse::Greeted(theirs, Some(standing)) => {
                 let voters: BTreeSet<BrokerId> = standing.voters.keys().copied().collect();
                 if voters != *list {
-                    return Decision::Wait(Waits::OtherList {
+                    return BootstrapDecision::Wait(WaitReason::OtherList {
                         voter,
                         theirs: voters,
                         own: list.clone(),
@@ -208,12 +208,12 @@ pub(crate) fn decide(
         }
     }
     if !silent.is_empty() {
-        return Decision::Wait(Waits::Silent(silent));
+        return BootstrapDecision::Wait(WaitReason::Silent(silent));
     }
     match list.first() {
-        Some(&first) if first != own => Decision::Wait(Waits::Founder(first)),
-        Some(_) => Decision::Found(directories),
-        None => Decision::Wait(Waits::NoList(own)),
+        Some(&first) if first != own => BootstrapDecision::Wait(WaitReason::Founder(first)),
+        Some(_) => BootstrapDecision::Bootstrap(directories),
+        None => BootstrapDecision::Wait(WaitReason::NoList(own)),
     }
 }
 
@@ -221,37 +221,37 @@ pub(crate) fn decide(
 fn existing_quorum(
     own: BrokerId,
     directory: DirectoryId,
-    answers: &BTreeMap<BrokerId, Answer>,
-) -> Option<Waits> {
+    answers: &BTreeMap<BrokerId, VoterResponse>,
+) -> Option<WaitReason> {
     let mut waits = None;
     for (&voter, answer) in answers {
-        let Answer::Greeted(_, Some(standing)) = answer else {
+        let VoterResponse::Greeted(_, Some(standing)) = answer else {
             continue;
         };
         if !standing.has_log {
             continue;
         }
         let found = match standing.voters.get(&own) {
-            Some(Some(expected)) if *expected == directory => return Some(Waits::TakenIn(voter)),
-            Some(&Some(expected)) => Waits::OtherDirectory {
+            Some(Some(expected)) if *expected == directory => return Some(WaitReason::TakenIn(voter)),
+            Some(&Some(expected)) => WaitReason::OtherDirectory {
                 voter,
                 own,
                 expected,
                 found: directory,
             },
-            Some(None) => Waits::Unknown {
+            Some(None) => WaitReason::Unknown {
                 voter,
                 own,
                 found: directory,
             },
-            None => Waits::NotAVoter {
+            None => WaitReason::NotAVoter {
                 voter,
                 own,
                 voters: standing.voters.keys().copied().collect(),
             },
         };
         // Who does not know says less than who does.
-        if !matches!(found, Waits::Unknown { .. }) || waits.is_none() {
+        if !matches!(found, WaitReason::Unknown { .. }) || waits.is_none() {
             waits = Some(found);
         }
     }
@@ -260,7 +260,7 @@ fn existing_quorum(
 
 /// A controller that has a log, as it knows itself.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OwnStanding {
+pub(crate) struct LocalQuorumStatus {
     pub(crate) id: BrokerId,
     pub(crate) directory: DirectoryId,
     /// Its own list of members has it, which is of `voters_offset`.
@@ -273,23 +273,23 @@ pub(crate) struct OwnStanding {
 
 /// What others say of a controller that has a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum MembershipCheck {
     /// It is in the quorum, or is being added.
     Member,
     /// It is not, by a list of members that is at least as new as its own.
-    Removed(Waits),
+    Removed(WaitReason),
     /// Nobody who answers knows better than it does itself.
     Unheard,
 }
 
 /// Whether a controller that has a log is still in the quorum, by what others answer.
-pub(crate) fn judge_membership(own: &OwnStanding, answers: &BTreeMap<BrokerId, Answer>) -> Verdict {
+pub(crate) fn check_membership(own: &LocalQuorumStatus, answers: &BTreeMap<BrokerId, VoterResponse>) -> MembershipCheck {
     let standings = answers.iter().filter_map(|(voter, answer)| match answer {
-        Answer::Greeted(_, Some(standing)) if standing.has_log => Some((*voter, standing)),
+        VoterResponse::Greeted(_, Some(standing)) if standing.has_log => Some((*voter, standing)),
         _ => None,
     });
     let Some((voter, newest)) = standings.max_by_key(|(_, standing)| standing.voters_offset) else {
-        return Verdict::Unheard;
+        return MembershipCheck::Unheard;
     };
     let has = |members: &BTreeMap<BrokerId, Option<DirectoryId>>| {
         // Where its directory is not known there, its id is all there is.
@@ -300,22 +300,22 @@ pub(crate) fn judge_membership(own: &OwnStanding, answers: &BTreeMap<BrokerId, A
     if has(&newest.voters) || has(&newest.joining) {
         // Two controllers that were both left out still have each other in their lists.
         return if newest.removed {
-            Verdict::Unheard
+            MembershipCheck::Unheard
         } else {
-            Verdict::Member
+            MembershipCheck::Member
         };
     }
     let id = own.id;
     if newest.voters_offset - own.last > RECOVERED_AHEAD {
-        return Verdict::Removed(Waits::Recovered { voter, own: id });
+        return MembershipCheck::Removed(WaitReason::Recovered { voter, own: id });
     }
     let is_newer = newest.voters_offset > own.voters_offset
         || (newest.voters_offset == own.voters_offset && !own.is_member);
     // Who leads has all that is committed: a list that it does not know may never come to be.
     if own.leads || !is_newer {
-        return Verdict::Unheard;
+        return MembershipCheck::Unheard;
     }
-    Verdict::Removed(Waits::Removed {
+    MembershipCheck::Removed(WaitReason::Removed {
         voter,
         own: id,
         voters: newest.voters.keys().copied().collect(),
@@ -327,11 +327,11 @@ pub(crate) fn judge_membership(own: &OwnStanding, answers: &BTreeMap<BrokerId, A
 pub(crate) fn learn(
     mut pinned: BTreeMap<BrokerId, DirectoryId>,
     voters: &BTreeSet<BrokerId>,
-    answers: &BTreeMap<BrokerId, Answer>,
+    answers: &BTreeMap<BrokerId, VoterResponse>,
 ) -> (BTreeMap<BrokerId, DirectoryId>, BTreeMap<BrokerId, DirectoryId>) {
     let mut strangers = BTreeMap::new();
     for (&voter, answer) in answers {
-        let Answer::Greeted(directory, standing) = answer else {
+        let VoterResponse::Greeted(directory, standing) = answer else {
             continue;
         };
         let has_log = standing.as_ref().is_none_or(|standing| standing.has_log);
@@ -349,7 +349,7 @@ pub(crate) fn learn(
     }
     // What a voter has pinned is as good: of one that is blank yet it may be the only witness.
     for (voter, answer) in answers {
-        let Answer::Greeted(directory, Some(standing)) = answer else {
+        let VoterResponse::Greeted(directory, Some(standing)) = answer else {
             continue;
         };
         if !standing.has_log || pinned.get(voter) != Some(directory) {
@@ -376,30 +376,30 @@ mod tests {
         IDS.into_iter().collect()
     }
 
-    fn stands(has_log: bool, voters: &[(BrokerId, Option<DirectoryId>)]) -> Answer {
-        let standing = Standing {
+    fn stands(has_log: bool, voters: &[(BrokerId, Option<DirectoryId>)]) -> VoterResponse {
+        let standing = QuorumStatus {
             has_log,
             voters: voters.iter().copied().collect(),
             joining: BTreeMap::new(),
             voters_offset: if has_log { 0 } else { -1 },
             removed: false,
         };
-        Answer::Greeted(DirectoryId::random(), Some(standing))
+        VoterResponse::Greeted(DirectoryId::random(), Some(standing))
     }
 
-    fn blank() -> Answer {
+    fn blank() -> VoterResponse {
         stands(false, &IDS.map(|id| (id, None)))
     }
 
-    fn decision(own: i32, directory: DirectoryId, answers: &[(i32, Answer)]) -> Decision {
+    fn decision(own: i32, directory: DirectoryId, answers: &[(i32, VoterResponse)]) -> BootstrapDecision {
         let answers = answers.iter().map(|(id, answer)| (BrokerId(*id), answer.clone()));
         decide(BrokerId(own), directory, &list(), &answers.collect())
     }
 
-    fn waits(decision: Decision) -> Waits {
+    fn waits(decision: BootstrapDecision) -> WaitReason {
         match decision {
-            Decision::Wait(waits) => waits,
-            Decision::Found(_) => panic!("it founds"),
+            BootstrapDecision::Wait(waits) => waits,
+            BootstrapDecision::Bootstrap(_) => panic!("it founds"),
         }
     }
 
@@ -407,23 +407,23 @@ mod tests {
     fn one_of_them_founds_once_all_are_there_and_blank() {
         let own = DirectoryId::random();
         let (second, third) = (blank(), blank());
-        let Decision::Found(directories) = decision(101, own, &[(102, second.clone()), (103, third)]) else {
+        let BootstrapDecision::Bootstrap(directories) = decision(101, own, &[(102, second.clone()), (103, third)]) else {
             panic!("all are blank");
         };
         assert_eq!(directories.keys().copied().collect::<BTreeSet<_>>(), list());
         assert_eq!(directories[&BrokerId(101)], own);
         assert!(
-            matches!(&second, Answer::Greeted(directory, _) if *directory == directories[&BrokerId(102)])
+            matches!(&second, VoterResponse::Greeted(directory, _) if *directory == directories[&BrokerId(102)])
         );
 
         let other = waits(decision(102, own, &[(101, blank()), (103, blank())]));
-        assert_eq!(other, Waits::Founder(BrokerId(101)));
+        assert_eq!(other, WaitReason::Founder(BrokerId(101)));
         for answers in [
             &[(102, second.clone())][..],
-            &[(102, second), (103, Answer::Silent)],
+            &[(102, second), (103, VoterResponse::Silent)],
         ] {
             let missing = waits(decision(101, own, answers));
-            assert_eq!(missing, Waits::Silent([BrokerId(103)].into()));
+            assert_eq!(missing, WaitReason::Silent([BrokerId(103)].into()));
         }
     }
 
@@ -435,10 +435,10 @@ mod tests {
             let other = if own == 102 { 103 } else { 102 };
             let answers = [(101, alone.clone()), (other, blank())];
             let waits = waits(decision(own, DirectoryId::random(), &answers));
-            assert!(matches!(waits, Waits::NotAVoter { .. }), "{waits}");
+            assert!(matches!(waits, WaitReason::NotAVoter { .. }), "{waits}");
             // Its own file was edited too: it does not start, and does not answer.
-            let answers = [(101, Answer::Silent), (other, blank())];
-            let silent = Decision::Wait(Waits::Silent([BrokerId(101)].into()));
+            let answers = [(101, VoterResponse::Silent), (other, blank())];
+            let silent = BootstrapDecision::Wait(WaitReason::Silent([BrokerId(101)].into()));
             assert_eq!(decision(own, DirectoryId::random(), &answers), silent);
         }
     }
@@ -450,21 +450,21 @@ mod tests {
             let voters = IDS.map(|id| (id, directory));
             stands(true, &voters)
         };
-        let answers = |directory| [(101, knows(directory)), (102, Answer::Silent)];
+        let answers = |directory| [(101, knows(directory)), (102, VoterResponse::Silent)];
         assert_eq!(
             waits(decision(103, own, &answers(Some(own)))),
-            Waits::TakenIn(BrokerId(101))
+            WaitReason::TakenIn(BrokerId(101))
         );
         let said = waits(decision(103, own, &answers(Some(earlier))));
         assert!(said.to_string().contains(&earlier.to_string()), "{said}");
-        assert!(matches!(said, Waits::OtherDirectory { .. }));
+        assert!(matches!(said, WaitReason::OtherDirectory { .. }));
         let said = waits(decision(103, own, &answers(None)));
-        assert!(matches!(said, Waits::Unknown { .. }), "{said}");
+        assert!(matches!(said, WaitReason::Unknown { .. }), "{said}");
         // Who knows is believed before who does not.
         let both = [(101, knows(Some(earlier))), (102, knows(None))];
         assert!(matches!(
             waits(decision(103, own, &both)),
-            Waits::OtherDirectory { .. }
+            WaitReason::OtherDirectory { .. }
         ));
     }
 
@@ -477,18 +477,18 @@ mod tests {
             said.contains("101, 102 in") && said.contains("101, 102, 103"),
             "{said}"
         );
-        let refused = Answer::Refused("belongs to cluster x".to_owned());
+        let refused = VoterResponse::Refused("belongs to cluster x".to_owned());
         let said = waits(decision(101, own, &[(102, blank()), (103, refused)])).to_string();
         assert!(said.contains("cluster x"), "{said}");
-        let older = Answer::Greeted(DirectoryId::random(), None);
+        let older = VoterResponse::Greeted(DirectoryId::random(), None);
         let said = waits(decision(101, own, &[(102, blank()), (103, older)]));
-        assert_eq!(said, Waits::OlderRelease(BrokerId(103)));
+        assert_eq!(said, WaitReason::OlderRelease(BrokerId(103)));
     }
 
     #[test]
     fn directories_are_pinned_once_and_never_by_a_blank_voter() {
         let (first, third) = (DirectoryId::random(), DirectoryId::random());
-        let with_log = Standing {
+        let with_log = QuorumStatus {
             has_log: true,
             voters: IDS.map(|id| (id, (id == IDS[2]).then_some(third))).into(),
             joining: BTreeMap::new(),
@@ -496,7 +496,7 @@ mod tests {
             removed: false,
         };
         let answers = BTreeMap::from([
-            (IDS[0], Answer::Greeted(first, Some(with_log))),
+            (IDS[0], VoterResponse::Greeted(first, Some(with_log))),
             (IDS[1], blank()),
         ]);
         let (pinned, strangers) = learn(BTreeMap::new(), &list(), &answers);
@@ -504,7 +504,7 @@ mod tests {
         assert!(strangers.is_empty());
 
         let anew = DirectoryId::random();
-        let answers = BTreeMap::from([(IDS[0], Answer::Greeted(anew, None))]);
+        let answers = BTreeMap::from([(IDS[0], VoterResponse::Greeted(anew, None))]);
         let (after, strangers) = learn(pinned.clone(), &list(), &answers);
         assert_eq!((after, strangers), (pinned, BTreeMap::from([(IDS[0], anew)])));
     }
@@ -512,7 +512,7 @@ mod tests {
     #[test]
     fn who_was_removed_hears_it_from_those_who_know_more() {
         let directory = DirectoryId::random();
-        let own = |is_member, voters_offset| OwnStanding {
+        let own = |is_member, voters_offset| LocalQuorumStatus {
             id: IDS[0],
             directory,
             is_member,
@@ -521,7 +521,7 @@ mod tests {
             leads: false,
         };
         let told = |voters: &[(BrokerId, Option<DirectoryId>)], joining: &[BrokerId], voters_offset| {
-            let standing = Standing {
+            let standing = QuorumStatus {
                 has_log: true,
                 voters: voters.iter().copied().collect(),
                 joining: joining.iter().map(|id| (*id, Some(directory))).collect(),
@@ -529,47 +529,47 @@ mod tests {
                 removed: false,
             };
             BTreeMap::from([
-                (IDS[1], Answer::Greeted(DirectoryId::random(), Some(standing))),
-                (IDS[2], Answer::Silent),
+                (IDS[1], VoterResponse::Greeted(DirectoryId::random(), Some(standing))),
+                (IDS[2], VoterResponse::Silent),
             ])
         };
         let removed = |verdict| match verdict {
-            Verdict::Removed(waits) => waits.to_string(),
+            MembershipCheck::Removed(waits) => waits.to_string(),
             other => panic!("{other:?}"),
         };
         let without = [(IDS[1], None), (IDS[2], None)];
-        let said = removed(judge_membership(&own(true, 7), &told(&without, &[], 9)));
+        let said = removed(check_membership(&own(true, 7), &told(&without, &[], 9)));
         assert!(said.contains("voters 102, 103"), "{said}");
-        removed(judge_membership(&own(false, 9), &told(&without, &[], 9)));
+        removed(check_membership(&own(false, 9), &told(&without, &[], 9)));
         let other_disk = [(IDS[0], Some(DirectoryId::random())), (IDS[1], None)];
-        removed(judge_membership(&own(true, 7), &told(&other_disk, &[], 9)));
+        removed(check_membership(&own(true, 7), &told(&other_disk, &[], 9)));
 
-        let old_news = judge_membership(&own(true, 7), &told(&without, &[], 5));
-        assert_eq!(old_news, Verdict::Unheard);
+        let old_news = check_membership(&own(true, 7), &told(&without, &[], 5));
+        assert_eq!(old_news, MembershipCheck::Unheard);
         assert_eq!(
-            judge_membership(&own(true, 7), &BTreeMap::new()),
-            Verdict::Unheard
+            check_membership(&own(true, 7), &BTreeMap::new()),
+            MembershipCheck::Unheard
         );
         for members in [told(&without, &[IDS[0]], 9), told(&[(IDS[0], None)], &[], 9)] {
-            assert_eq!(judge_membership(&own(false, 7), &members), Verdict::Member);
+            assert_eq!(check_membership(&own(false, 7), &members), MembershipCheck::Member);
         }
 
         let mut also_removed = told(&[(IDS[0], None)], &[], 7);
-        if let Some(Answer::Greeted(_, Some(standing))) = also_removed.get_mut(&IDS[1]) {
+        if let Some(VoterResponse::Greeted(_, Some(standing))) = also_removed.get_mut(&IDS[1]) {
             standing.removed = true;
         }
-        assert_eq!(judge_membership(&own(true, 7), &also_removed), Verdict::Unheard);
+        assert_eq!(check_membership(&own(true, 7), &also_removed), MembershipCheck::Unheard);
 
         // A leader is left out by nothing but a recovery.
-        let leader = OwnStanding {
+        let leader = LocalQuorumStatus {
             leads: true,
             ..own(true, 7)
         };
         assert_eq!(
-            judge_membership(&leader, &told(&without, &[], 9)),
-            Verdict::Unheard
+            check_membership(&leader, &told(&without, &[], 9)),
+            MembershipCheck::Unheard
         );
-        let said = removed(judge_membership(&leader, &told(&without, &[], 1 << 32)));
+        let said = removed(check_membership(&leader, &told(&without, &[], 1 << 32)));
         assert!(said.contains("recovered"), "{said}");
     }
 }

@@ -17,8 +17,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-use super::founding::{
-    Answer, Decision, OwnStanding, Standing, Verdict, Waits, decide, judge_membership, learn,
+use super::bootstrap::{
+    VoterResponse, BootstrapDecision, LocalQuorumStatus, QuorumStatus, MembershipCheck, WaitReason, decide, check_membership, learn,
 };
 use super::log_store::LogStore;
 use super::quorum_state::PinnedVoter;
@@ -26,7 +26,7 @@ use super::start_error::RaftStartError;
 use super::types::{Raft, StoredMembership, Voter, raft_id_of};
 use super::voters::Voters;
 use crate::identity::NodeIdentity;
-use crate::joins_quorum::Birth;
+use crate::joins_quorum::BootstrapMode;
 use crate::prober;
 use crate::quorum_recovery::activation::ActivationBlocked;
 use crate::quorum_recovery::{Activator, SupersessionWatch};
@@ -38,16 +38,16 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The delay between probe rounds once every voter's directory id is known.
 const PAUSE_SETTLED: Duration = Duration::from_secs(2);
 /// How often to log that a different node responds at a voter's address.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(30);
+const WARN_INTERVAL: Duration = Duration::from_secs(30);
 
 const SUPERSEDED: &str = "the quorum was recovered without this controller, which no longer votes. To use it again, format \
     it with --no-initial-controllers and add it with `ottla quorum add`";
 
 /// Maintains this controller's knowledge of the voters. Clones share their state.
 #[derive(Clone)]
-pub(crate) struct Keeper {
+pub(crate) struct VoterDiscovery {
     identity: Arc<NodeIdentity>,
-    birth: Birth,
+    bootstrap_mode: BootstrapMode,
     /// The directory that records this controller's removal from the quorum.
     log_dir: Arc<Path>,
     raft: Raft,
@@ -63,9 +63,9 @@ pub(crate) struct Keeper {
     awaits_brokers: watch::Sender<bool>,
 }
 
-impl Keeper {
+impl VoterDiscovery {
     pub(super) fn new(
-        (identity, birth, log_dir): (Arc<NodeIdentity>, Birth, &Path),
+        (identity, bootstrap_mode, log_dir): (Arc<NodeIdentity>, BootstrapMode, &Path),
         raft: Raft,
         store: LogStore,
         voters: Arc<Voters>,
@@ -77,7 +77,7 @@ impl Keeper {
             supersession: Arc::new(supersession),
             awaits_brokers: watch::Sender::new(false),
             identity,
-            birth,
+            bootstrap_mode,
             log_dir: Arc::from(log_dir),
             raft,
             store,
@@ -198,7 +198,7 @@ impl Keeper {
             return Ok(());
         }
         if self.store.is_blank() {
-            if self.birth == Birth::Joins {
+            if self.bootstrap_mode == BootstrapMode::Joins {
                 return Ok(());
             }
             let own = BTreeMap::from([(self.identity.node_id, self.identity.directory_id)]);
@@ -330,7 +330,7 @@ impl Keeper {
         let others = voters.iter().filter(|voter| **voter != self.identity.node_id);
         let asked = others.map(async |&voter| (voter, self.ask(voter).await));
         let (answers, ()) = tokio::join!(join_all(asked), self.look_for_recovery(&voters, is_first));
-        let answers: BTreeMap<BrokerId, Answer> = answers.into_iter().collect();
+        let answers: BTreeMap<BrokerId, VoterResponse> = answers.into_iter().collect();
         if !self.store.is_blank() {
             self.note_removal(&answers).await;
             if is_first
@@ -345,7 +345,7 @@ impl Keeper {
             self.tell_voters();
             let (pinned, strangers) = learn(self.voters.directories(), &voters, &answers);
             if !strangers.is_empty() && *complain_at <= Instant::now() {
-                *complain_at = Instant::now() + COMPLAIN_EVERY;
+                *complain_at = Instant::now() + WARN_INTERVAL;
                 for (voter, found) in &strangers {
                     tracing::warn!(
                         "controller {voter} answers from directory {found}, and its vote is held by directory \
@@ -365,14 +365,14 @@ impl Keeper {
             &answers,
         );
         let decision = match decision {
-            Decision::Found(_) if self.birth == Birth::Joins => {
-                Decision::Wait(Waits::Joins(self.identity.node_id))
+            BootstrapDecision::Bootstrap(_) if self.bootstrap_mode == BootstrapMode::Joins => {
+                BootstrapDecision::Wait(WaitReason::Joins(self.identity.node_id))
             }
             decision => decision,
         };
         match decision {
-            Decision::Found(directories) => self.found(directories).await?,
-            Decision::Wait(waits) => {
+            BootstrapDecision::Bootstrap(directories) => self.found(directories).await?,
+            BootstrapDecision::Wait(waits) => {
                 let sentence = waits.to_string();
                 self.waits.send_if_modified(|said| {
                     let changed = said.as_ref() != Some(&sentence);
@@ -382,7 +382,7 @@ impl Keeper {
                 // Whoever founds, or has a log, comes by itself.
                 return Ok(!matches!(
                     waits,
-                    Waits::Silent(_) | Waits::Founder(_) | Waits::TakenIn(_)
+                    WaitReason::Silent(_) | WaitReason::Founder(_) | WaitReason::TakenIn(_)
                 ));
             }
         }
@@ -402,10 +402,10 @@ impl Keeper {
     }
 
     /// A controller that was removed is told nothing more by its leader, and would campaign for ever.
-    async fn note_removal(&self, answers: &BTreeMap<BrokerId, Answer>) {
+    async fn note_removal(&self, answers: &BTreeMap<BrokerId, VoterResponse>) {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let members = &metrics.membership_config;
-        let own = OwnStanding {
+        let own = LocalQuorumStatus {
             id: self.identity.node_id,
             directory: self.identity.directory_id,
             is_member: members
@@ -418,11 +418,11 @@ impl Keeper {
         };
         let known = self.voters.removed();
         let is_superseded = self.supersession.is_superseded(&self.images.borrow());
-        let removed = match judge_membership(&own, answers) {
-            Verdict::Removed(waits) => Some(waits.to_string()),
+        let removed = match check_membership(&own, answers) {
+            MembershipCheck::Removed(waits) => Some(waits.to_string()),
             _ if is_superseded => known.clone().or_else(|| Some(SUPERSEDED.to_owned())),
-            Verdict::Member => None,
-            Verdict::Unheard => known.clone(),
+            MembershipCheck::Member => None,
+            MembershipCheck::Unheard => known.clone(),
         };
         if removed != known {
             if let Some(why) = &removed {
@@ -447,7 +447,7 @@ impl Keeper {
         }
     }
 
-    async fn ask(&self, voter: BrokerId) -> Answer {
+    async fn ask(&self, voter: BrokerId) -> VoterResponse {
         let address = self.voters.address(voter);
         let mut hello = self.voters.hello(&self.identity, voter, None);
         // Whoever is there is to say who it is.
@@ -458,8 +458,8 @@ impl Keeper {
                 let silence = status.code() == Code::DeadlineExceeded;
                 self.voters.missed(voter, &address, silence);
                 return match status.code() {
-                    Code::FailedPrecondition => Answer::Refused(status.message().to_owned()),
-                    _ => Answer::Silent,
+                    Code::FailedPrecondition => VoterResponse::Refused(status.message().to_owned()),
+                    _ => VoterResponse::Silent,
                 };
             }
         };
@@ -470,11 +470,11 @@ impl Keeper {
                     let image = self.images.borrow().clone();
                     self.supersession.on_status(&image, reply.metadata).await;
                 }
-                Answer::Greeted(peer.directory_id, reply.quorum.as_ref().map(Standing::from))
+                VoterResponse::Greeted(peer.directory_id, reply.quorum.as_ref().map(QuorumStatus::from))
             }
             other => {
                 self.voters.missed(voter, &address, false);
-                Answer::Refused(match other {
+                VoterResponse::Refused(match other {
                     Ok(peer) => format!("node {} answers at {address}", peer.node_id),
                     Err(refused) => refused.to_string(),
                 })
