@@ -66,7 +66,7 @@ pub enum StartError {
     #[error(
         "{log_dir} is not formatted. A controller is formatted once, by hand: \
          run `ottla format --cluster-id <ID>` with this node's configuration, then start again. If this \
-         controller has run before, mount its disk instead: a directory that is formatted anew has no vote",
+         controller has run before, mount its disk instead: a directory that is formatted again has no vote",
         log_dir = log_dir.display()
     )]
     NotFormatted {

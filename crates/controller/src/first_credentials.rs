@@ -119,7 +119,7 @@ impl FirstCredentials {
             tracing::warn!(
                 users = ?unknown,
                 "these users of `ottla format --add-scram` do not exist: the controller that founded the cluster was \
-                 formatted without them. While the cluster is empty, format all controllers anew with them; or add them \
+                 formatted without them. While the cluster is empty, format all controllers again with them; or add them \
                  with `ottla users set-password`, by a listener that asks for no login"
             );
         }

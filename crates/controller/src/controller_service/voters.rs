@@ -211,7 +211,7 @@ fn judge(
     let lineage = image.lineage.map(|lineage| lineage.id.to_vec());
     if !standing.lineage_id.is_empty() && Some(&standing.lineage_id[..]) != lineage.as_deref() {
         return Err(format!(
-            "controller {node_id} at {address} has the metadata of another quorum, of lineage {}: format its directory anew \
+            "controller {node_id} at {address} has the metadata of another quorum, of lineage {}: format its directory again \
              if nothing in it is needed",
             protocol::LineageId::from_slice(&standing.lineage_id).unwrap_or_default()
         ));

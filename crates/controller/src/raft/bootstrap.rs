@@ -115,7 +115,7 @@ pub(crate) enum WaitReason {
     #[error(
         "controller {voter} has a log and has never met directory {found} of controller {own}, which is blank: if \
          controller {own} has run before, mount the disk that it ran on; if this cluster is new and empty, format \
-         all of its controllers anew"
+         all of its controllers again"
     )]
     Unknown {
         voter: BrokerId,
@@ -123,8 +123,8 @@ pub(crate) enum WaitReason {
         found: DirectoryId,
     },
     #[error(
-        "controller {0} runs an older release, which has a log and does not tell whose: upgrade it; if this \
-         cluster is new and empty, format all of its controllers anew and start them with one release"
+        "controller {0} runs an older release, which does not report its voters' directory ids: upgrade it; if this \
+         cluster is new and empty, format all of its controllers again and start them with one release"
     )]
     OlderRelease(BrokerId),
     #[error(
@@ -139,7 +139,7 @@ pub(crate) enum WaitReason {
     },
     #[error(
         "controller {voter} goes on without controller {own}: the quorum was recovered while most of its controllers were \
-         gone, this one among them. What this disk has beyond that counts for nothing. Format its directory anew with \
+         gone, this one among them. Any newer metadata on this disk is ignored. Format its directory again with \
          --no-initial-controllers, start it, and add it with `ottla quorum add`"
     )]
     Recovered { voter: BrokerId, own: BrokerId },

@@ -344,7 +344,7 @@ impl<F: Fn(u64)> Writer<F> {
                         tracing::error!(
                             %error,
                             directory = %self.directory.display(),
-                            "the metadata log cannot be written for want of file descriptors or space; trying on"
+                            "the metadata log cannot be written: out of file descriptors or disk space; retrying"
                         );
                     }
                     thread::sleep(ASK_AGAIN);
