@@ -18,12 +18,12 @@ use crate::login::Verifier;
 pub(super) struct KafkaPort {
     pub(super) listener: Arc<str>,
     pub(super) context: Arc<BrokerContext>,
-    /// Where clients have to log in.
+    /// Set if clients must authenticate.
     pub(super) verifier: Option<Arc<Verifier>>,
-    /// About clients whose connections have to be closed.
+    /// Limits log lines about connections that the broker closes.
     pub(super) complaints: LogRateLimiter,
-    /// False until the broker was ready for the first time. Before, a client is closed as a port that is
-    /// not open yet would close it, so that it turns to another broker.
+    /// False until the broker first becomes ready. Until then connections are closed immediately, so that clients try
+    /// another broker.
     pub(super) open: watch::Receiver<bool>,
 }
 

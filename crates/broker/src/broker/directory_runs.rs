@@ -14,11 +14,11 @@ use storage::clean_shutdown::read_last_epoch;
 use tracing::warn;
 
 const FILE: &str = "registering";
-/// Of starts that did not get so far. The last registration is among them, unless as many later ones reached no
-/// controller.
+/// The maximum number of ids kept for starts that did not store an epoch. The last registration is among them, unless
+/// this many later starts reached no controller.
 const MOST: usize = 100;
 
-/// Leaves the id in each directory, durably, and tells what is left there. Blocking.
+/// Durably adds the id to each directory, and returns the ids stored there. Blocking.
 pub(super) fn leave(directories: &[PathBuf], incarnation: IncarnationId) -> io::Result<Vec<DirectoryRuns>> {
     let leave = |directory: &PathBuf| {
         let mut runs = read(directory)?;
@@ -37,8 +37,7 @@ pub(super) fn leave(directories: &[PathBuf], incarnation: IncarnationId) -> io::
     directories.iter().map(leave).collect()
 }
 
-/// The epoch is noted: nothing is in doubt any more. A directory that had no room for the epoch keeps the ids.
-/// Blocking.
+/// Removes the ids now that the epoch is stored. A directory that had no space for the epoch keeps them. Blocking.
 pub(super) fn settle(directories: &[PathBuf], epoch: BrokerEpoch) {
     for directory in directories {
         let settled = match read_last_epoch(directory) {

@@ -20,7 +20,7 @@ use crate::session::SessionStatus;
 pub(super) enum InitialSync {
     /// The client ports do not serve yet.
     NotBegun,
-    /// So many are catching up. Not their names: `/readyz` asks for no login.
+    /// This many replicas are catching up. They are not named, because `/readyz` is unauthenticated.
     Behind(usize),
     /// Final.
     Done,

@@ -9,7 +9,7 @@ use replication::ReplicaManager;
 use storage::LogManager;
 use tokio::sync::mpsc;
 
-/// Gives replicas their places back when storage has opened their logs after all. Ends with the replicas.
+/// Brings replicas back online when storage has reopened their logs. The task ends with the replicas.
 pub(super) fn bring_back(logs: &LogManager, replicas: &Arc<ReplicaManager>) {
     let (opened, mut recovered) = mpsc::unbounded_channel();
     logs.on_replica_recovered(move |tp| {
@@ -37,9 +37,9 @@ pub(super) fn bring_back(logs: &LogManager, replicas: &Arc<ReplicaManager>) {
 pub(super) struct FailedReplicas(Mutex<BTreeSet<TopicPartition>>);
 
 impl FailedReplicas {
-    /// The replicas that failed once, are not among those that are `failing`, and that nobody leads, as far as
-    /// `is_leaderless` tells. They are named again and again until somebody does: the controller may have
-    /// changed, or not have heard of the failure before it hears of its end.
+    /// Returns the replicas that failed earlier, are no longer `failing`, and have no leader according to
+    /// `is_leaderless`. They are reported repeatedly until they have one, because the controller may have changed or
+    /// may learn of the recovery before the failure.
     pub(super) fn recovered(
         &self,
         failing: &[TopicPartition],

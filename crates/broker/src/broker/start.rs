@@ -54,7 +54,7 @@ use crate::topic_traffic::TopicTraffic;
 /// Why a broker could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A port could not be taken.
+    /// A port could not be bound.
     #[error(transparent)]
     Bind(#[from] BindError),
     /// A listener's keys or certificates cannot be used.
@@ -66,7 +66,7 @@ pub enum StartError {
         #[source]
         source: TlsError,
     },
-    /// Nothing tells a listener which tokens are good.
+    /// A listener has no keys to verify tokens with.
     #[error("listener {listener}: {why}")]
     Login {
         /// Its name.
@@ -80,7 +80,7 @@ pub enum StartError {
     /// A log directory's identity could not be read.
     #[error(transparent)]
     Identity(#[from] MetaPropertiesError),
-    /// The system gives no thread, or no address of a socket.
+    /// A thread could not be spawned, or a socket's address could not be read.
     #[error("the system refuses: {0}")]
     System(#[from] std::io::Error),
     /// The compiled-in service descriptors do not fit each other.
@@ -255,7 +255,7 @@ impl Base {
         }
     }
 
-    /// Starts the coordinators, and puts together what every request sees of the broker.
+    /// Starts the coordinators and assembles the context that request handlers use.
     fn coordinate(
         &self,
         disks: &Disks,
@@ -321,7 +321,7 @@ impl Base {
         context
     }
 
-    /// Keeps the metrics that nobody counts as it happens; what comes out is the page that shows all of them.
+    /// Starts the collection of sampled metrics, and returns the page that shows all metrics.
     fn measure(&self, context: &Arc<BrokerContext>, metrics: PrometheusHandle) -> MetricsPage {
         let (lags, lying_aside) = (TransientSeries::default(), TransientSeries::default());
         let (broker, stop) = (|| Arc::clone(context), || self.stop.child_token());
@@ -363,7 +363,7 @@ impl Base {
     }
 }
 
-/// Opens the client port with the first readiness, and keeps the gauges of the broker's standing.
+/// Opens the client port when the broker first becomes ready, and updates the broker's status gauges.
 async fn follow_status(
     open: watch::Sender<bool>,
     mut status: watch::Receiver<SessionStatus>,

@@ -7,31 +7,31 @@ use super::LocateError;
 /// A call to the active controller that brought no result.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ControllerError {
-    /// No active controller was found or reached before the deadline; nothing was asked of it.
+    /// No active controller was reached before the deadline. The request was not sent.
     #[error("no active controller could be reached in time: {0}")]
     Unreachable(String),
-    /// The request was sent, and the connection broke or the time was up before the answer came: it may
-    /// have been carried out, now or later.
+    /// The request was sent, but the connection failed or the timeout expired before the response arrived. It may have
+    /// been applied, or may still be.
     #[error("the controller's answer did not come ({0}): the request may or may not have been carried out")]
     OutcomeUnknown(String),
-    /// The controller carried it out, and this broker's own metadata did not show the result in time.
+    /// The controller applied the request, but the result did not reach this broker's metadata in time.
     #[error("carried out, but this broker has not seen the result yet")]
     NotSeenYet,
-    /// The controller refused the request as a whole.
+    /// The controller rejected the whole request.
     #[error("{message}")]
     Refused {
         /// Kafka's code for it.
         code: ErrorCode,
-        /// The controller's sentence.
+        /// The controller's error message.
         message: String,
     },
-    /// The answer is not one that a controller of this version gives.
+    /// The response is not valid for a controller of this version.
     #[error("the controller's answer was not understood: {0}")]
     Malformed(String),
 }
 
 impl ControllerError {
-    /// What a Kafka client is told.
+    /// Returns the error code for a Kafka client.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::Unreachable(_) | Self::OutcomeUnknown(_) | Self::NotSeenYet => ErrorCode::RequestTimedOut,

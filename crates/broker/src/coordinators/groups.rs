@@ -46,7 +46,7 @@ pub struct GroupCoordinator {
     leadership: LeadershipCheck,
 }
 
-/// Where a group is coordinated, or why that is not known; the sentence is for the client.
+/// A group's coordinator, or an error code and message for the client.
 pub type Located = Result<BrokerId, (ErrorCode, String)>;
 
 impl GroupCoordinator {
@@ -91,7 +91,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// The broker that coordinates `group`. The first question of all creates the topic.
+    /// Returns the broker that coordinates `group`. The first call creates the offsets topic.
     pub async fn locate(&self, group: &str) -> Located {
         located_in(&*self.topic.ensure().await?, group)
     }
@@ -108,7 +108,7 @@ impl GroupCoordinator {
         self.topic.ensure().await
     }
 
-    /// Has the shard of the request's group answer it; refuses it where that shard is not here.
+    /// Routes the request to its group's shard, or rejects it if that shard is not on this broker.
     pub async fn call(&self, caller: Caller, request: GroupRequest) -> GroupReply {
         let api_version = caller.api_version;
         let refusal = request.clone();
@@ -132,8 +132,8 @@ impl GroupCoordinator {
         Ok(reply)
     }
 
-    /// Has every shard on this broker answer a question about all groups. An error of one, such as that
-    /// it is being loaded or has not even begun, is among the replies.
+    /// Sends a request about all groups to every shard on this broker. A shard that is loading or has not started
+    /// contributes an error reply.
     pub async fn call_all(&self, caller: &Caller, request: &GroupRequest) -> Vec<GroupReply> {
         let call = GroupCall {
             caller: caller.clone(),
@@ -146,10 +146,12 @@ impl GroupCoordinator {
         replies.collect()
     }
 
-    /// Ends a producer's transaction in a partition of `__consumer_offsets` that this broker leads. It is answered once the
-    /// marker is committed, and the offsets that the transaction has committed are told. Errors are those of any partition
-    /// that is to take a marker: TRANSACTION_COORDINATOR_FENCED and INVALID_PRODUCER_EPOCH say that the asking coordinator
-    /// is not the transaction's any more, after all others it is to ask again, whoever leads then.
+    /// Ends a producer's transaction in a partition of `__consumer_offsets` that this broker leads. Returns once the
+    /// marker is committed and the transaction's committed offsets are visible.
+    ///
+    /// The errors are the same as for a marker in any other partition. TRANSACTION_COORDINATOR_FENCED and
+    /// INVALID_PRODUCER_EPOCH mean that the calling coordinator no longer owns the transaction. After any other error
+    /// it must retry at the current leader.
     pub async fn end_transaction(
         &self,
         partition: PartitionIndex,

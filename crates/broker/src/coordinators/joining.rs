@@ -16,7 +16,7 @@ use super::known_partitions::knows_partitions;
 use super::transactions::coordinator_of;
 use crate::context::BrokerContext;
 
-/// For how long a coordinator may think about it: a little more than it takes to commit what it writes.
+/// The timeout for the coordinator's response, slightly longer than its commit timeout.
 const PATIENCE: Duration = Duration::from_secs(6);
 /// How long a coordinator waits for its metadata to show the partitions before the producer has to retry.
 const METADATA_WAIT: Duration = Duration::from_millis(500);
@@ -34,11 +34,12 @@ pub(crate) struct JoinTransaction {
     pub(crate) version: TransactionVersion,
 }
 
-/// Asks the transaction's coordinator, here or on another broker, and answers which of the partitions do not belong to the
-/// transaction: their batches get TRANSACTION_ABORTABLE. The error is the producer's, for all of them.
+/// Asks the transaction's coordinator, local or remote, and returns the partitions that do not belong to the
+/// transaction. Their batches get TRANSACTION_ABORTABLE. An error is meant for the producer and applies to all
+/// partitions.
 ///
-/// To be called once guards are taken for all partitions, or a transaction that ends meanwhile goes unnoticed. Asking
-/// twice does no harm.
+/// Call this only after taking the guards of all partitions, or a transaction that ends meanwhile goes unnoticed. The
+/// call is idempotent.
 pub(crate) async fn join(broker: &BrokerContext, asked: JoinTransaction) -> Result<Partitions, ErrorCode> {
     let backoff = &broker.config.transactions.join_backoff;
     let give_up = Instant::now() + backoff.most;
@@ -108,8 +109,8 @@ pub(crate) async fn join_here(
     }
 }
 
-/// Whether it may be over in a moment: under V2 a producer begins its next transaction while the last markers are still
-/// on their way, and a coordinator that has died is replaced.
+/// Whether the error is transient. Under V2 a producer begins its next transaction while the last markers are still in
+/// flight, and a dead coordinator is soon replaced.
 fn passes(error: ErrorCode, version: TransactionVersion) -> bool {
     match error {
         ErrorCode::ConcurrentTransactions => version == TransactionVersion::V2,
@@ -127,8 +128,8 @@ fn is_elsewhere(error: ErrorCode) -> bool {
     )
 }
 
-/// The code for a producer, which has asked no coordinator: as with a partition that cannot take records at the moment,
-/// it sends the batch again.
+/// Maps a coordinator's error to one for a Produce response. The producer then retries the batch, as it does for a
+/// temporarily unavailable partition.
 fn for_producer(error: ErrorCode, version: TransactionVersion) -> ErrorCode {
     match (error, version) {
         (ErrorCode::ConcurrentTransactions, TransactionVersion::V1) | (ErrorCode::RequestTimedOut, _) => {

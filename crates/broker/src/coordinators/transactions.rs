@@ -24,7 +24,7 @@ use crate::config::TransactionSettings;
 use crate::controller_client::ControllerClient;
 use crate::session::ImageStore;
 
-/// How long a change of a transaction may take to be committed; its client is then told to ask again.
+/// The timeout for committing a transaction state change. The client then gets a retriable error.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The dependencies of the transaction coordinator.
@@ -57,9 +57,10 @@ pub struct TransactionCoordinator {
 }
 
 impl TransactionCoordinator {
-    /// Coordinates transactions until `stop`. Whoever gets the orders has to see to them, or transactions do not end.
+    /// Coordinates transactions until `stop`. The caller must execute the returned marker commands, or transactions
+    /// never complete.
     pub(crate) fn start(parts: TransactionCoordinatorParts, stop: CancellationToken) -> (Self, MarkerOrders) {
-        // As many wait as there are transactions being ended: each id has one order at most that counts.
+        // The queue is bounded by the transactions being ended: each id has at most one valid command.
         let (ordered, orders) = mpsc::unbounded_channel();
         let on_runtime = runtime::CoordinatorDeps {
             images: parts.images.subscribe(),
@@ -68,7 +69,7 @@ impl TransactionCoordinator {
             commit_timeout: COMMIT_TIMEOUT,
             wall_clock: Arc::new(parts.clock),
             commands: Arc::new(move |_, order| {
-                // Nobody sees to orders of a broker that ends. Whoever leads next gives them again.
+                // A stopping broker executes no commands. The next leader issues them again.
                 let _ = ordered.send(order);
             }),
         };
@@ -95,8 +96,8 @@ impl TransactionCoordinator {
         self.topic.ensure().await
     }
 
-    /// Has the shard of a transactional id answer, where it is on this broker. Codes are those of the latest versions
-    /// of Kafka's APIs.
+    /// Routes a request to the transactional id's shard, if it is on this broker. Error codes are those of the latest
+    /// Kafka API versions.
     pub(crate) async fn ask(
         &self,
         transactional_id: &str,
@@ -117,8 +118,8 @@ impl TransactionCoordinator {
         reply
     }
 
-    /// Has every shard on this broker answer a question about all ids. An error of one, such as that it is being loaded,
-    /// is among the answers.
+    /// Sends a request about all ids to every shard on this broker. A shard that is loading, for example, contributes
+    /// an error.
     pub(crate) async fn ask_all(
         &self,
         request: &TransactionRequest,

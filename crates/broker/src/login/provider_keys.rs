@@ -22,7 +22,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// The largest key set: providers' have a few keys.
 const MOST_BYTES: usize = 1 << 20;
 
-/// No keys are configured to verify tokens with, so a listener that accepted tokens would accept any.
+/// The keys for verifying tokens could not be loaded. Without them the listener cannot tell valid tokens from invalid
+/// ones.
 #[derive(Debug, thiserror::Error)]
 #[error("sasl.oauthbearer.jwks.endpoint.url={url}: {why}")]
 pub(crate) struct KeysMissing {

@@ -16,8 +16,8 @@ pub(super) struct ReadyImage {
     pub(super) epoch: BrokerEpoch,
 }
 
-/// Applies the newest ready image until told to stop. Images that arrive while one is applied are
-/// skipped but for the last: images are compared as wholes, so nothing is lost.
+/// Applies the newest ready image until stopped. If several arrive while one is being applied, only the last is used.
+/// Whole images are compared, so nothing is lost.
 pub(super) async fn apply_images(standing: Arc<SessionState>, images: ImageStore, stop: CancellationToken) {
     let mut ready = standing.ready.subscribe();
     loop {

@@ -28,19 +28,19 @@ use crate::identity::NodeIdentity;
 
 /// The largest message from a controller: a snapshot's entries stay well below.
 const MAX_MESSAGE_BYTES: usize = 16 << 20;
-/// Messages to the controller that may wait; a controller that reads none of them is not heard of
-/// either, and the session ends for its silence.
+/// The capacity of the queue of messages to the controller. A controller that reads none of them also sends no
+/// responses, so the session times out.
 const OUTBOUND: usize = 16;
 /// The first pause between two attempts; it doubles up to [`RETRY_PAUSE_MAX`].
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
-/// How often a person is told that the quorum cannot be reached.
+/// How often an unreachable quorum is logged.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(5);
 /// The pause after a quorum was rejected. `ottla quorum recover` listens for longer than this.
 const REJECTED_PAUSE: Duration = Duration::from_secs(1);
 /// How often the reason for the rejection is logged.
 const LOG_REJECTION_EVERY: Duration = Duration::from_secs(30);
-/// How long a broker that wants to leave looks for a controller.
+/// How long a broker that is shutting down looks for a controller.
 const LEAVE_WITHOUT_SESSION: Duration = Duration::from_secs(1);
 
 /// The session of a running broker.
@@ -52,14 +52,15 @@ pub struct SessionHandle {
 }
 
 impl SessionHandle {
-    /// How the broker stands, now and later.
+    /// Subscribes to the session's status.
     pub fn status(&self) -> watch::Receiver<SessionStatus> {
         self.status.clone()
     }
 
-    /// Tells the controller that this broker wants to leave, and waits until every leadership has moved
-    /// away or `bound` is over. Says whether they have. Without a session there is nobody to move them:
-    /// it waits only as long as one may take to be found.
+    /// Requests a controlled shutdown and waits until all leaderships have moved or `bound` has elapsed. Returns
+    /// whether they have moved.
+    ///
+    /// Leaderships cannot move without a session, so in that case it waits only long enough to find a controller.
     pub async fn leave(&self, bound: Duration) -> bool {
         self.want_shutdown.send_replace(true);
         let mut status = self.status.clone();
@@ -83,7 +84,8 @@ impl SessionHandle {
         timeout(bound, moved).await.unwrap_or(false)
     }
 
-    /// Waits for the session's end: `Ok` after it was told to stop, else why this broker must stop.
+    /// Waits for the session to end. Returns `Ok` after a requested stop, and otherwise the reason why this broker must
+    /// stop.
     pub async fn ended(&mut self) -> Result<(), SessionRefused> {
         match (&mut self.client).await {
             Ok(result) => result,
@@ -97,9 +99,9 @@ impl SessionHandle {
 pub struct SessionParts {
     /// Who this node is.
     pub identity: Arc<NodeIdentity>,
-    /// What the controller is told of it.
+    /// The registration data for the controller.
     pub introduction: Introduction,
-    /// How the session is kept.
+    /// The session's intervals and timeouts.
     pub timings: SessionTimings,
     /// Where the controllers are.
     pub locator: ControllerLocator,
@@ -122,7 +124,7 @@ impl std::fmt::Debug for SessionParts {
     }
 }
 
-/// Opens the session and keeps it open until `stop`, or until the broker is refused for good.
+/// Opens the session and keeps it open until `stop` is cancelled or the broker is permanently rejected.
 pub fn start(parts: SessionParts, stop: CancellationToken) -> SessionHandle {
     let SessionParts {
         identity,
@@ -245,8 +247,8 @@ impl Client {
                         }
                         SessionEnd::Broken(why) => why,
                         SessionEnd::Taken(why) => {
-                            // This broker's own last run is given up within the session timeout; who
-                            // still holds the id after twice that is somebody else.
+                            // This broker's previous session expires within the session timeout. If the id is still
+                            // taken after twice that time, another process is using it.
                             let since = *taken_since.get_or_insert_with(Instant::now);
                             if since.elapsed() > self.timings.timeout * 2 {
                                 return Err(SessionRefused::ByController(why));
@@ -338,8 +340,9 @@ impl Client {
         }
     }
 
-    /// A refusal is the quorum's where the voters still name the controller that said it, or refuse this broker
-    /// themselves. One controller alone may be a stranger at a voter's address, or from a backup.
+    /// Confirms a rejection. It counts as the quorum's if the voters still name the rejecting controller as active, or
+    /// reject this broker themselves. A single controller may be an unrelated node at a voter's address, or restored
+    /// from a backup.
     async fn confirm(&self, active: &ActiveController, refused: SessionRefused) -> SessionEnd {
         match self.locator.find().await {
             Ok(found) if found.id != active.id => {}
@@ -404,12 +407,13 @@ impl Client {
                 .map(|epoch| epoch.map_or(-1, BrokerEpoch::get))
                 .collect(),
             log_dir_runs: introduction.log_dir_runs.clone(),
-            // One that has room for none takes as few as can be said.
+            // Zero means no limit, so a broker without capacity reports one.
             max_replicas: introduction.max_replicas.map_or(0, |most| most.max(1)),
         }
     }
 
-    /// One session: messages in, heartbeats out, until it ends. Says whether registration was reached.
+    /// Runs one session until it ends, receiving messages and sending heartbeats. Also returns whether the broker
+    /// registered.
     async fn converse(
         &mut self,
         active: &ActiveController,
@@ -422,12 +426,12 @@ impl Client {
         let mut resignations = self.standing.resignations.subscribe();
         let mut heartbeat = interval(self.timings.heartbeat);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // Every heartbeat is answered, so silence means that the controller, or the way to it, is gone.
+        // Every heartbeat gets a response, so silence means that the controller is down or unreachable.
         let silence = (self.timings.timeout / 2).max(self.timings.heartbeat * 2);
         let mut heard = Instant::now();
         // After a pause of this process, responses that have waited in the socket do not confirm the image.
         let mut confirms_from = heard;
-        // Who votes, until it is known whose quorum says so.
+        // The reported voters, held back until the quorum is verified.
         let mut voters: Option<Vec<QuorumVoter>> = None;
         let mut sizes = ReportedSizes::default();
         loop {
@@ -470,7 +474,7 @@ impl Client {
                                 return (SessionEnd::Refused(refused), false);
                             }
                             info!(controller = %active.id, broker_epoch = %epoch, "registered");
-                            // Told once is told: the registration that carried it is committed.
+                            // Report it only once: the registration that carried it is committed.
                             self.introduction.may_have_lost_data = false;
                             self.introduction.damaged.clear();
                             if conversation.is_trusted() {
@@ -481,7 +485,7 @@ impl Client {
                             true
                         }
                         Ok(Step::Image) => {
-                            // Held back while it was not known whose registration it is.
+                            // The epoch was held back until the quorum was verified.
                             if *self.broker_epoch.borrow() != conversation.epoch() {
                                 self.broker_epoch.send_replace(conversation.epoch());
                             }
@@ -553,14 +557,14 @@ impl Client {
                             .collect(),
                     })),
                 };
-                // Full: the controller does not read. Its silence ends the session.
+                // If the queue is full, the controller is not reading and the session will time out.
                 let _ = outbound.try_send(message);
             }
         }
     }
 }
 
-/// Hands the image on where it already contains this session's registration.
+/// Passes the image to the applier if it contains this session's registration.
 fn offer_image(standing: &SessionState, images: &ImageStore, conversation: &SessionProtocol<'_>) {
     if let Some((epoch, image)) = conversation.ready_image() {
         standing
@@ -584,7 +588,8 @@ fn note_state(standing: &SessionState, state: &BrokerState) {
     }
 }
 
-/// A controller that does not accept this node's greeting says the same to probes, which find out whether most do.
+/// Maps a gRPC status to the end of the session. A controller that rejects this node's handshake also rejects its
+/// probes, which determine whether a majority does.
 fn end_of(status: &tonic::Status) -> SessionEnd {
     SessionEnd::Broken(status.message().to_owned())
 }

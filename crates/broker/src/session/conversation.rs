@@ -52,36 +52,36 @@ pub(super) enum SessionEnd {
         found: LeaderEpoch,
         highest: LeaderEpoch,
     },
-    /// The controller fenced this broker in mid-session: it registers anew.
+    /// The controller fenced this broker during the session, so the broker registers again.
     Fenced,
-    /// Another process with this node id has a session. It may be this broker's own last run, not yet
-    /// known to be dead.
+    /// Another process with this node id has a session. It may be this broker's previous process, not yet known to be
+    /// dead.
     Taken(String),
-    /// The quorum is the one that this broker followed before: the next session asks it for everything.
+    /// The quorum is the one that this broker followed before. The next session requests the full metadata.
     VouchedFor,
-    /// The stream broke, fell silent, or the controller asks to try again.
+    /// The stream failed or timed out, or the controller asked for a retry.
     Broken(String),
-    /// For good.
+    /// The broker is permanently rejected.
     Refused(SessionRefused),
 }
 
 /// What a message asks the client to do.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Step {
-    /// Nothing; it was a sign of life.
+    /// No action; the message only showed that the controller is alive.
     Nothing,
     /// The broker is registered.
     Registered {
         epoch: BrokerEpoch,
         cluster_id: Option<ClusterId>,
     },
-    /// The quorum has what an earlier run of this broker applied: the next session asks for all of it.
+    /// The quorum has the metadata that an earlier run of this broker applied. The next session requests all of it.
     VouchedFor,
     /// The image has moved on and contains what the broker must have seen.
     Image,
-    /// How the broker stands.
+    /// The broker's state according to the controller.
     State(BrokerState),
-    /// Who votes on the metadata.
+    /// The quorum's voters.
     Voters(Vec<QuorumVoter>),
 }
 
@@ -89,15 +89,15 @@ pub(super) enum Step {
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     broker: BrokerId,
-    /// The fold of every committed entry received.
+    /// The result of applying every committed entry received.
     pub(super) image: ClusterImage,
     /// The highest controller epoch obeyed.
     pub(super) highest_epoch: LeaderEpoch,
     /// What was applied, in this run and earlier ones.
     pub(super) store: Arc<MetadataStore>,
-    /// The image goes on from what the directories remember: nothing is shown or applied before.
+    /// Whether the image continues the stored metadata. Nothing is published or applied until it does.
     is_trusted: bool,
-    /// The quorum has the entry that the directories remember, or cannot say so any more.
+    /// Whether the quorum has the stored last entry, or can no longer check that.
     is_vouched_for: bool,
 }
 
@@ -121,8 +121,9 @@ impl Memory {
         self.store.position().filter(|_| is_open)
     }
 
-    /// While a process catches up, the image itself, so that it is changed in place: nobody has seen it, and where an entry
-    /// cannot be folded the next session asks for all again. An image that was shown must outlast that.
+    /// Returns the image to apply entries to. While a process catches up this is the image itself, changed in place: it
+    /// is unpublished, and if an entry fails the next session requests everything again. A published image must survive
+    /// such a failure.
     fn image_to_change(&mut self) -> ClusterImage {
         if self.is_trusted {
             self.image.clone()
@@ -179,7 +180,7 @@ impl<'a> SessionProtocol<'a> {
         let found = LeaderEpoch(message.controller_epoch);
         let highest = self.memory.highest_epoch;
         let not_active = matches!(message.message, Some(Message::NotActive(_)));
-        // Who is not active may say so in any epoch; everything else must come from the latest controller.
+        // A "not active" response is valid in any epoch. Every other message must come from the latest controller.
         if found < highest && !not_active {
             return Err(SessionEnd::OlderController { found, highest });
         }

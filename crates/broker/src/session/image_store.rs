@@ -62,7 +62,8 @@ impl ImageStore {
         self.current.load_full()
     }
 
-    /// Every later image, with the current one as a start. A slow reader skips images, never order.
+    /// Subscribes to images, starting with the current one. A slow reader may skip images but never sees them out of
+    /// order.
     pub fn subscribe(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.published.subscribe()
     }

@@ -45,8 +45,9 @@ pub use metadata_store::MetadataStore;
 
 /// Receives metadata images and notice of lost sessions. This broker's replicas implement it.
 pub trait ImageConsumer: Send + Sync + 'static {
-    /// Brings the replicas from `older` to `newer`. `epoch` is this broker's current epoch. From the call on, not
-    /// only from the first poll: after [`ImageConsumer::resign_all`] nothing leads by this image.
+    /// Moves the replicas from the image `older` to `newer`. `epoch` is this broker's current epoch. If
+    /// [`ImageConsumer::resign_all`] is called after this call, even before the future's first poll, no replica becomes
+    /// leader through this image.
     fn apply_image<'a>(
         &'a self,
         older: &'a ClusterImage,
@@ -54,7 +55,7 @@ pub trait ImageConsumer: Send + Sync + 'static {
         epoch: BrokerEpoch,
     ) -> BoxFuture<'a, ()>;
 
-    /// The controller has fenced this broker, or must be assumed to have: nothing here leads any more.
+    /// Resigns all leaderships, because the controller has fenced this broker or must be assumed to have.
     fn resign_all(&self);
 
     /// Replicas that failed on this broker's disks and must leave ISR and leadership.
@@ -78,29 +79,30 @@ pub trait ImageConsumer: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Replicas that had failed and can be used again: the controller may have nobody else to lead them.
+    /// Failed replicas that are usable again. The controller may have no other leader for their partitions.
     fn recovered_replicas(&self) -> Vec<TopicPartition> {
         Vec::new()
     }
 
-    /// Changes whenever one of the answers above does: the controller is told at once.
+    /// A counter that changes whenever a result of the methods above does, so that the controller is notified
+    /// immediately.
     fn failures(&self) -> watch::Receiver<u64>;
 
-    /// This machine's clock in milliseconds since 1970, for the controller to compare; 0: not told.
+    /// This machine's clock in milliseconds since 1970, for the controller to compare. 0 means not reported.
     fn wall_clock_ms(&self) -> i64 {
         0
     }
 
-    /// The controller's answer: what most of the cluster's clocks say, in milliseconds since 1970; 0: not known.
+    /// Receives the cluster's majority time from the controller, in milliseconds since 1970. 0 means unknown.
     fn hear_cluster_clock(&self, _cluster_ms: i64) {}
 }
 
 /// The session's intervals and timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionTimings {
-    /// Between heartbeats.
+    /// The heartbeat interval.
     pub heartbeat: Duration,
-    /// Without contact for so long the broker takes itself for fenced.
+    /// After this long without contact, the broker considers itself fenced.
     pub timeout: Duration,
 }
 
@@ -115,21 +117,21 @@ pub struct Introduction {
     pub rack: Option<String>,
     /// Every online log directory.
     pub log_dirs: Vec<DirectoryId>,
-    /// For each of them, the broker epoch under which it was last in use, where it says so. Empty where this run
-    /// could not leave its id everywhere: then none of them is to be taken for a copy from the past.
+    /// For each log directory, the broker epoch under which it was last used, if recorded. Empty if this process could
+    /// not store its incarnation id in every directory, so that none is mistaken for a stale copy.
     pub log_dir_epochs: Vec<Option<BrokerEpoch>>,
-    /// For each of them, the runs that may have registered without noting an epoch there.
+    /// For each log directory, the processes that may have registered without storing an epoch there.
     pub log_dir_runs: Vec<DirectoryRuns>,
     /// How many configured log directories could not be used at the start: what was in them may come back.
     pub unusable_log_dirs: usize,
     /// How many replicas this process may open files for, where there is a limit.
     pub max_replicas: Option<u32>,
-    /// What the last run acknowledged may be gone.
+    /// Whether records that the previous process acknowledged may have been lost.
     pub may_have_lost_data: bool,
     /// `log.flush.interval.messages` where this node's own file sets it: the controller must know which
     /// partitions were acknowledged from the page cache.
     pub static_flush_messages: Option<i64>,
-    /// Partitions in which recovery cut or lost something.
+    /// Partitions that were truncated or lost data during log recovery.
     pub damaged: Vec<TopicPartition>,
 }
 

@@ -11,11 +11,12 @@ use tokio::time::Instant;
 /// Sizes are read this often, plus [`INTERVAL_PER_REPLICA`]: reading them takes every log's lock.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const INTERVAL_PER_REPLICA: Duration = Duration::from_micros(300);
-/// A change of less than that is none.
+/// Changes of fewer bytes are not reported.
 const MUCH: u64 = 256 << 10;
-/// Nor is one of less than this part of the replica. The controller allows for this error.
+/// Changes smaller than the replica's size divided by this are not reported either. The controller allows for this
+/// error.
 const PART: u64 = 20;
-/// Replicas of one message; the others follow with the next ones.
+/// The maximum number of replicas per message. The rest follow in later messages.
 const AT_ONCE: usize = 10_000;
 
 /// The replica sizes that were reported in one session.
@@ -26,7 +27,7 @@ pub(super) struct ReportedSizes {
 }
 
 impl ReportedSizes {
-    /// What there is to tell now.
+    /// Returns the sizes to report now.
     pub(super) fn news(
         &mut self,
         now: Instant,

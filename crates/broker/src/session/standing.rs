@@ -38,12 +38,12 @@ impl SessionState {
         }
     }
 
-    /// Stops leading. What has not been applied yet is void, all of it: it may be from before the fencing.
+    /// Resigns all leaderships and discards every unapplied image, which may predate the fencing.
     pub(super) fn resign(&self) {
         let mut resigned = self.resigned.lock();
         *resigned = true;
         self.status.send_modify(|status| {
-            // The session ends by this. What it still says is not about what comes after.
+            // This ends the session, so its remaining messages no longer apply.
             status.registered = false;
             status.unfenced = false;
             status.caught_up = false;
@@ -55,8 +55,9 @@ impl SessionState {
         self.resignations.send_modify(|count| *count += 1);
     }
 
-    /// The newest ready image, if it still counts, to be begun before the result is dropped: a resignation waits
-    /// for that, and then finds what is under way. `current` is what was applied last.
+    /// Returns the newest ready image if it is still valid. The caller must start applying it before dropping the
+    /// result: a resignation waits for the drop, and then sees the work in progress. `current` is the last applied
+    /// image.
     pub(super) fn begin(
         &self,
         ready: &mut watch::Receiver<Option<ReadyImage>>,
@@ -83,8 +84,8 @@ impl SessionState {
         })
     }
 
-    /// Where this broker may lead by the image, a controller has to be heard of within the timeout, as after any
-    /// other word of one: else nobody would notice that there is none any more.
+    /// Starts the session timeout if the image allows this broker to lead. Otherwise the loss of all controllers would
+    /// go unnoticed.
     fn await_contact(&self, image: &ClusterImage, epoch: BrokerEpoch) {
         self.contact.send_if_modified(|contact| {
             let mut brokers = image.brokers.values();

@@ -19,13 +19,13 @@ use protocol::batch::{EndMarker, TransactionVersion};
 use protocol::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use tokio::time::Instant;
 
-/// Before the second attempt; it doubles with each further one. A new leader is there in tens of milliseconds.
+/// The initial retry backoff, which doubles with each attempt. A new leader is elected in tens of milliseconds.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
-/// Between attempts at a partition that stays away.
+/// The maximum retry backoff.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// Attempts after which the operator hears of it: about ten seconds.
+/// The number of attempts after which a warning is logged: about ten seconds.
 const TOLD_AFTER: u32 = 15;
-/// Before a report is made again that the coordinator did not take.
+/// The delay before retrying a report that the coordinator did not accept.
 const REPORT_PAUSE: Duration = Duration::from_millis(20);
 
 /// A partition as transactions know it.
@@ -105,9 +105,10 @@ enum Marker {
 enum CommandState {
     /// Markers are sent until all are settled.
     Writing,
-    /// A partition knows a later coordinator: nothing more is sent, and once nothing is on its way this is told.
+    /// A partition has seen a newer coordinator. Nothing more is sent, and this is reported once no marker is in
+    /// flight.
     Refused,
-    /// Nobody wants to hear of it any more.
+    /// No further report is needed.
     Over,
 }
 
@@ -151,7 +152,7 @@ pub(super) struct PendingMarkers {
 }
 
 impl PendingMarkers {
-    /// Takes an order. It takes the place of an earlier one of the same transactional id.
+    /// Accepts a command, replacing any earlier one for the same transactional id.
     pub(super) fn take(&mut self, order: MarkerCommand, now: Instant) {
         debug_assert!(
             !order.partitions.is_empty(),
@@ -172,7 +173,7 @@ impl PendingMarkers {
         self.touched.insert(id);
     }
 
-    /// Takes note of what became of one marker that was sent.
+    /// Records the result of one marker that was sent.
     pub(super) fn answered(&mut self, sent: &Sending, answer: Result<(), ErrorCode>, now: Instant) {
         let id = &sent.transactional_id;
         let pending = self.pending.get_mut(id);
@@ -181,7 +182,7 @@ impl PendingMarkers {
         self.touched.insert(id.clone());
     }
 
-    /// Takes note of whether the coordinator has taken a report.
+    /// Records whether the coordinator accepted a report.
     pub(super) fn reported(&mut self, report: &MarkerReport, answer: Result<(), ErrorCode>, now: Instant) {
         let id = &report.transactional_id;
         let Some(pending) = self.pending.get_mut(id) else {
@@ -211,7 +212,7 @@ impl PendingMarkers {
         self.timers.first().map(|(due, _)| *due)
     }
 
-    /// Transactions that are being seen to.
+    /// The number of transactions with a pending command.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.pending.len()
