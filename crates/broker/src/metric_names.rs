@@ -34,7 +34,7 @@ pub const CONNECTIONS: &str = "ottla_connections";
 pub const CLIENT_MEMORY: &str = "ottla_client_memory_bytes";
 /// For how many seconds a `listener`'s certificate is still good; below 0 where it has expired.
 pub const CERTIFICATE_EXPIRY: &str = "ottla_certificate_expiry_seconds";
-/// Connections by which other nodes call this one without TLS.
+/// Connections from other nodes without TLS.
 pub const PLAIN_NODE_CONNECTIONS: &str = "ottla_internal_plain_connections";
 /// Whether this broker is registered, caught up and unfenced: 1 or 0.
 pub const BROKER_READY: &str = "ottla_broker_ready";
@@ -78,7 +78,7 @@ pub const OLDEST_COORDINATED_TRANSACTION: &str = "ottla_transaction_oldest_open_
 /// Describes them to the recorder, for `# HELP` lines.
 pub fn describe() {
     coordinator::metric_names::describe();
-    describe_counter!(REQUESTS, "Requests answered: Kafka's, and gRPC's for records");
+    describe_counter!(REQUESTS, "Completed Kafka requests and gRPC Records requests");
     describe_counter!(
         REQUEST_ERRORS,
         "Partitions of Produce and Fetch requests that failed"
@@ -86,7 +86,7 @@ pub fn describe() {
     describe_histogram!(
         REQUEST_SECONDS,
         Unit::Seconds,
-        "Time from a Kafka request to its answer"
+        "Time from a Kafka request to its response"
     );
     describe_counter!(BYTES_IN, Unit::Bytes, "Bytes of Kafka frames read from clients");
     describe_counter!(BYTES_OUT, Unit::Bytes, "Bytes of Kafka frames written to clients");
@@ -101,12 +101,12 @@ pub fn describe() {
         "Bytes of record batches sent to consumers"
     );
     describe_counter!(RECORDS_IN, "Records accepted from producers");
-    describe_counter!(LOGINS, "Logins of clients, and how they ended");
+    describe_counter!(LOGINS, "Client logins by outcome");
     describe_gauge!(CONNECTIONS, "Kafka connections open on the client ports");
     describe_gauge!(
         CLIENT_MEMORY,
         Unit::Bytes,
-        "Memory that clients' large requests and answers take, of ottla.client.memory.bytes"
+        "Memory used by large client requests and responses, out of ottla.client.memory.bytes"
     );
     describe_gauge!(
         CERTIFICATE_EXPIRY,
@@ -115,11 +115,11 @@ pub fn describe() {
     );
     describe_gauge!(
         PLAIN_NODE_CONNECTIONS,
-        "Connections by which other nodes call this one without TLS"
+        "Connections from other nodes without TLS"
     );
     describe_gauge!(
         BROKER_READY,
-        "1 where this broker is registered, caught up and unfenced"
+        "1 if this broker is registered, caught up and unfenced"
     );
     describe_gauge!(
         METADATA_APPLIED_OFFSET,
@@ -132,7 +132,7 @@ pub fn describe() {
     );
     describe_gauge!(
         DELETION_CLOCK_KNOWN,
-        "1 where this broker knows the cluster's time; without it nothing is deleted by age"
+        "1 if this broker knows the cluster's time; without it nothing is deleted by age"
     );
     describe_gauge!(GROUPS, "Groups that this broker coordinates");
     describe_gauge!(
@@ -146,7 +146,7 @@ pub fn describe() {
     );
     describe_gauge!(
         HANGING_TRANSACTIONS,
-        "Transactions in this broker's partitions that nobody will end; ottla transactions find-hanging names them"
+        "Hanging transactions in this broker's partitions; ottla transactions find-hanging lists them"
     );
     describe_gauge!(
         TRANSACTIONAL_IDS,
@@ -155,6 +155,6 @@ pub fn describe() {
     describe_gauge!(
         OLDEST_COORDINATED_TRANSACTION,
         Unit::Seconds,
-        "Age of the oldest transaction that this broker coordinates and that has not ended everywhere"
+        "Age of the oldest transaction that this broker coordinates and that is not complete in all partitions"
     );
 }

@@ -80,7 +80,7 @@ impl Blocks {
             .allocate_producer_ids(request, Instant::now() + BLOCK_TIMEOUT)
             .await
             .map_err(|error| {
-                warn!(%error, "the controller gave no block of producer ids");
+                warn!(%error, "failed to get a block of producer ids from the controller");
                 ErrorCode::CoordinatorLoadInProgress
             })?;
         match reply.first.checked_add(i64::from(reply.count)) {

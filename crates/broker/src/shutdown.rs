@@ -30,7 +30,7 @@ impl NodeShutdown {
     /// Begins the controlled shutdown of broker `id`.
     pub async fn end(&self, id: BrokerId) -> Result<(), Status> {
         if id == self.me {
-            tracing::info!("controlled shutdown was asked for");
+            tracing::info!("controlled shutdown was requested");
             self.requested.cancel();
             return Ok(());
         }

@@ -56,7 +56,7 @@ impl DirectoryMemory {
         let (paths, ids): (Vec<PathBuf>, Vec<DirectoryId>) = online.into_iter().unzip();
         let voters = Arc::new(VoterCache::read(&paths));
         let runs = directory_runs::leave(&paths, incarnation)
-            .inspect_err(|error| warn!(%error, "a log directory from a backup may not be known as one"));
+            .inspect_err(|error| warn!(%error, "a log directory restored from a backup may go undetected"));
         let runs = runs.map_or_else(
             |_| vec![None; ids.len()],
             |runs| runs.into_iter().map(Some).collect(),
@@ -143,7 +143,7 @@ impl DirectoryMemory {
         let memory = Arc::clone(self);
         let noted = tokio::task::spawn_blocking(move || memory.note_epoch(epoch));
         if let Err(error) = noted.await {
-            error!(%error, "what the controllers said was not noted");
+            error!(%error, "failed to store the state received from the controllers");
         }
     }
 
@@ -154,7 +154,7 @@ impl DirectoryMemory {
                 *self.epoch.lock() = Some(epoch);
             }
             // A failing disk: its directory is offline by now. Tried again with the next image.
-            Err(error) => warn!(%error, %epoch, "the broker epoch was not noted in every log directory"),
+            Err(error) => warn!(%error, %epoch, "failed to store the broker epoch in every log directory"),
         }
     }
 

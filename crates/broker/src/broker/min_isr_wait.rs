@@ -40,7 +40,7 @@ pub(super) async fn wait(broker: &BrokerContext, mut status: watch::Receiver<Ses
             None => return,
         }
     }
-    warn!(%partitions, "the shutdown waits no longer: these partitions will refuse acks=all");
+    warn!(%partitions, "the shutdown waits no longer: these partitions will reject acks=all");
 }
 
 /// Partitions that have too few in-sync replicas without `broker`, and could have enough. One that needs all of its

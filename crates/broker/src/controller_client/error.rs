@@ -12,10 +12,10 @@ pub enum ControllerError {
     Unreachable(String),
     /// The request was sent, but the connection failed or the timeout expired before the response arrived. It may have
     /// been applied, or may still be.
-    #[error("the controller's answer did not come ({0}): the request may or may not have been carried out")]
+    #[error("no response from the controller ({0}): the request may or may not have been carried out")]
     OutcomeUnknown(String),
     /// The controller applied the request, but the result did not reach this broker's metadata in time.
-    #[error("carried out, but this broker has not seen the result yet")]
+    #[error("the request was applied, but this broker has not seen the result yet")]
     NotSeenYet,
     /// The controller rejected the whole request.
     #[error("{message}")]
@@ -26,7 +26,7 @@ pub enum ControllerError {
         message: String,
     },
     /// The response is not valid for a controller of this version.
-    #[error("the controller's answer was not understood: {0}")]
+    #[error("invalid response from the controller: {0}")]
     Malformed(String),
 }
 

@@ -89,7 +89,7 @@ impl VoterCache {
         let text = format!("{VERSION}\n{}", voters.collect::<String>());
         for file in &self.files {
             if let Err(error) = storage::write_atomically(file, text.as_bytes()) {
-                warn!(file = %file.display(), %error, "who votes on the metadata was not noted");
+                warn!(file = %file.display(), %error, "failed to cache the quorum voters");
             }
         }
     }

@@ -85,7 +85,7 @@ impl InternalTopic {
         let wanted = self.plan.replication_factor;
         if registered == 0 || (registered < wanted && self.started.elapsed() < GRACE) {
             return Err(unavailable(format!(
-                "{name} is to have {wanted} replicas, and {registered} brokers are there yet"
+                "{name} needs {wanted} replicas, but only {registered} brokers are registered so far"
             )));
         }
         if registered < wanted {

@@ -108,7 +108,7 @@ async fn collect(broker: &BrokerContext) -> Result<DiagnoseBrokerResponse, Statu
         ),
     );
     let directories = directories
-        .map_err(|error| Status::unavailable(format!("it cannot look into its log directories: {error}")))?;
+        .map_err(|error| Status::unavailable(format!("the broker cannot inspect its log directories: {error}")))?;
     let node_tls = config.node_tls.server();
     Ok(DiagnoseBrokerResponse {
         process: Some(process),

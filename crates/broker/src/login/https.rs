@@ -32,7 +32,7 @@ pub(super) enum FetchError {
     Http(#[from] hyper::Error),
     #[error("the answer is {0}")]
     Status(StatusCode),
-    #[error("the page is broken off, or larger than {0} bytes")]
+    #[error("the response is truncated, or larger than {0} bytes")]
     Body(usize),
 }
 

@@ -102,7 +102,7 @@ pub(crate) async fn write_markers(
 /// Waits until the broker's image is known to be current, however long the controller is unavailable.
 async fn check_metadata(broker: Arc<BrokerContext>, check: MetadataCheck, told: Events) {
     while let Err(error) = broker.controller.current_image().await {
-        tracing::debug!(%error, "markers for unknown partitions wait");
+        tracing::debug!(%error, "transaction markers for unknown partitions are delayed");
         sleep(CHECK_BACKOFF).await;
     }
     drop(told.send(Event::MetadataChecked(check)));

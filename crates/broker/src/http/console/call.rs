@@ -99,7 +99,7 @@ pub(super) async fn call(
     let known = SERVICES.contains(&service.as_str());
     let method = known.then(|| Method::find(&service, &name)).flatten();
     let method = method.ok_or_else(|| {
-        let why = format!("there is no method {service}/{name}: proto/ottla/v1 has those that there are");
+        let why = format!("there is no method {service}/{name}: see proto/ottla/v1 for the available methods");
         Failure::new(Code::NotFound, why)
     })?;
     let granted = console.rights.of(address.ip(), request.headers());

@@ -93,7 +93,7 @@ fn refuse<B>(names: &Names, request: &http::Request<B>) -> Option<String> {
     // HTTP/2 has the host in the address.
     let authority = request.uri().authority().map(ToString::to_string);
     let Some(host) = authority.or_else(|| text(headers, &header::HOST)) else {
-        return Some("the request does not say to which host it goes".to_owned());
+        return Some("the request has no valid Host header".to_owned());
     };
     let Some((name, _)) = split_authority(&host).filter(|(name, _)| names.has(name)) else {
         return Some(format!(
