@@ -1,5 +1,5 @@
-//! Whether a log directory can be relied on. The first failure is for good: a directory that went offline
-//! is used again by the next run, which looks at what is really there.
+//! The health of a log directory. A directory that fails stays offline until the next startup, which recovers it from
+//! disk.
 
 use std::{
     fmt,
@@ -13,11 +13,11 @@ use crate::{
     space::{FullDisk, Room, Space},
 };
 
-/// Called when a directory goes offline, or has room for more or for less, on whichever thread found out and whatever
-/// locks it holds: it must be short and must not wait.
+/// A callback for when a directory goes offline or its disk space level changes. It runs on the thread that detected
+/// the change, possibly with locks held, so it must be quick and must not block.
 type Listener = Box<dyn Fn() + Send + Sync>;
 
-/// Tells that a directory is another one than before; shared by all directories of a broker.
+/// Notifies a listener of changes in a directory's state. All directories of a broker share one.
 #[derive(Default)]
 pub(crate) struct Bell(OnceLock<Listener>);
 
@@ -28,9 +28,9 @@ impl fmt::Debug for Bell {
 }
 
 impl Bell {
-    /// Names who is told; the first one stays.
+    /// Sets the listener. Only the first one is kept.
     pub(crate) fn set(&self, listener: Listener) {
-        // A second listener would be a mistake of the caller's that costs only itself.
+        // A second listener is a caller's bug, and is ignored.
         let _ = self.0.set(listener);
     }
 
@@ -81,12 +81,12 @@ impl DirectoryHealth {
         }
     }
 
-    /// For what the directory's disk has room.
+    /// The disk space level of the directory.
     pub(crate) fn room(&self) -> Room {
         self.space.room()
     }
 
-    /// What is wrong, where the disk has no room for clients' records.
+    /// Returns the details if the disk is too full for clients' records.
     pub(crate) fn full(&self) -> Option<FullDisk> {
         self.space.full(&self.path)
     }
@@ -101,14 +101,14 @@ impl DirectoryHealth {
         self.space.spare_bytes()
     }
 
-    /// Keeps so many bytes free from now on; `None`: as many as fit the disk.
+    /// Sets the disk reserve. `None` derives it from the size of the disk.
     pub(crate) fn set_reserve(&self, reserve: Option<u64>) {
         if self.space.set_reserve(reserve) {
             self.tell_room();
         }
     }
 
-    /// Takes note of how much is free.
+    /// Records the latest measurement of free space.
     pub(crate) fn found_space(&self, found: DirectorySpace) {
         if self.space.found(found) {
             self.tell_room();
@@ -126,7 +126,7 @@ impl DirectoryHealth {
         self.bell.ring();
     }
 
-    /// Takes the directory offline where `error` says that its disk fails.
+    /// Takes the directory offline if `error` indicates a disk failure.
     pub(crate) fn note(&self, error: &StorageError) {
         if error.is_failing_disk() {
             self.fail(error);

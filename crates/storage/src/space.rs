@@ -1,12 +1,12 @@
-//! Whether a log directory's disk has room, and for what.
+//! Tracks a log directory's free space and decides which writes it accepts.
 //!
 //! ```text
-//! free     ≥ 1.5 × reserve       everything is taken (again)
-//!          < reserve             clients' records are refused; what keeps the cluster going is taken
-//!          < reserve / 8         nothing is appended: deletions and checkpoints need the rest
+//! free     ≥ 1.5 × reserve       all writes are accepted (again)
+//!          < reserve             clients' records are rejected; internal writes are accepted
+//!          < reserve / 8         all appends are rejected: deletions and checkpoints need the rest
 //! ```
-//! A disk that fills up completely could not even be emptied in order: renaming, checkpoints and compaction write
-//! before they free anything.
+//! A completely full disk could not even be cleaned up, because renames, checkpoints and compaction write before they
+//! free anything.
 
 use std::{
     fmt,
@@ -18,26 +18,27 @@ use parking_lot::Mutex;
 
 use crate::manager::DirectorySpace;
 
-/// The reserve of a disk of which nothing is said: so much, or a share of a small one.
+/// The default reserve. A small disk reserves a fraction of its size instead.
 const DEFAULT_BYTES: u64 = 2 << 30;
 const DEFAULT_SHARE: u64 = 20;
-/// Which part of the reserve is kept from everybody who appends.
+/// All appends are rejected below the reserve divided by this number.
 const LAST_PART: u64 = 8;
 
-/// For what a disk has room.
+/// The disk space level, which determines the writes that are accepted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Room {
-    /// For everything.
+    /// All writes are accepted.
     #[default]
     Ample,
-    /// Not for clients' records.
+    /// Clients' records are rejected.
     Reserved,
-    /// Not for records at all.
+    /// All appends are rejected.
     Exhausted,
 }
 
 impl Room {
-    /// What it is when so much is free. It has to be half as much again as what it fell below until that counts as over.
+    /// The level for `usable` free bytes. To leave a level, free space must reach 1.5 times the threshold that it fell
+    /// below.
     fn next(self, usable: u64, reserve: u64) -> Self {
         let lacks = |limit: u64, lacked: bool| {
             let enough = if lacked {
@@ -64,7 +65,7 @@ pub struct FullDisk {
     pub directory: PathBuf,
     /// Bytes that could still be written there.
     pub usable_bytes: u64,
-    /// How many are kept free.
+    /// The disk reserve in bytes.
     pub reserve_bytes: u64,
 }
 
@@ -80,17 +81,17 @@ impl fmt::Display for FullDisk {
     }
 }
 
-/// The room in one log directory.
+/// The free-space state of one log directory.
 #[derive(Debug, Default)]
 pub(crate) struct Space {
     state: Mutex<State>,
-    /// Every append asks, and nearly always there is room: the lock is for when there is not.
+    /// A lock-free fast path, because every append checks the level and there is almost always space.
     is_short: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// How much is kept free; `None`: it goes by the size of the disk.
+    /// The disk reserve. `None` derives it from the size of the disk.
     reserve: Option<u64>,
     found: Option<DirectorySpace>,
     room: Room,
@@ -102,7 +103,7 @@ impl State {
             .unwrap_or_else(|| DEFAULT_BYTES.min(total / DEFAULT_SHARE))
     }
 
-    /// Judges anew; whether that has changed anything.
+    /// Recomputes the level and returns whether it changed.
     fn judge(&mut self) -> bool {
         let Some(found) = self.found else {
             return false;
@@ -115,13 +116,13 @@ impl State {
 }
 
 impl Space {
-    /// Keeps so much free from now on; whether there is room for something else by that.
+    /// Sets the disk reserve and returns whether the level changed.
     pub(crate) fn set_reserve(&self, reserve: Option<u64>) -> bool {
         let mut state = self.state.lock();
         if state.reserve == reserve {
             return false;
         }
-        // Another limit is a new start: what fell below the old one need not be half as much above this one.
+        // A new reserve resets the hysteresis.
         let before = std::mem::take(&mut state.room);
         state.reserve = reserve;
         state.judge();
@@ -129,7 +130,7 @@ impl Space {
         state.room != before
     }
 
-    /// Takes note of what is free; whether there is room for something else by that.
+    /// Records a measurement of free space and returns whether the level changed.
     pub(crate) fn found(&self, found: DirectorySpace) -> bool {
         let mut state = self.state.lock();
         state.found = Some(found);
@@ -146,7 +147,7 @@ impl Space {
         }
     }
 
-    /// What is wrong, where clients' records are not to be taken.
+    /// Returns the details if clients' records must be rejected.
     pub(crate) fn full(&self, directory: &Path) -> Option<FullDisk> {
         if !self.is_short.load(Ordering::Acquire) {
             return None;

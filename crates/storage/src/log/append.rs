@@ -1,5 +1,5 @@
-//! Appends: a leader places batches, a follower takes placed ones. Record bytes are never copied,
-//! except where the leader's clock replaces their timestamps.
+//! Appends. A leader assigns offsets to batches; a follower appends batches that already have them. Record bytes are
+//! copied only when the leader overwrites their timestamps.
 
 use std::{io::IoSlice, ops::Range, sync::atomic::Ordering};
 
@@ -20,28 +20,28 @@ use crate::{
     producers::{Origin, ProducerError, ProducerState, SequenceCheck, SequenceError, TransactionError},
 };
 
-/// Bytes at the front of a batch that hold what a leader decides: base offset and leader epoch.
+/// The length of the batch prefix with the fields that the leader assigns: base offset and leader epoch.
 const PREFIX_LEN: usize = 16;
-/// A log that is acknowledged from the page cache is flushed after each so many bytes all the same. A whole segment at its roll
-/// would fill the disk's queue and hold up appends for tenths of a second; and only what is on the disk can leave the cache.
+/// A log that acknowledges from the page cache is still flushed after this many bytes. Flushing a whole segment at roll
+/// time would fill the disk queue and stall appends for tenths of a second, and only flushed pages can be evicted.
 const WRITE_BEHIND_BYTES: u64 = 16 << 20;
 
-/// What a leader is asked to append.
+/// The arguments of a leader append.
 #[derive(Clone, Debug)]
 pub struct LeaderAppend {
     /// Whole, validated batches, back to back.
     pub batches: Bytes,
     /// The epoch of this leader.
     pub leader_epoch: LeaderEpoch,
-    /// The time, ms since 1970; decides about rolling.
+    /// The current time in ms since 1970, used for time-based rolling.
     pub now_ms: i64,
-    /// Where the topic uses LogAppendTime, the time to stamp, ms since 1970.
+    /// The timestamp to set if the topic uses LogAppendTime, in ms since 1970.
     pub log_append_time: Option<i64>,
-    /// By whom the batches are judged.
+    /// The source of the batches, which determines how they are validated.
     pub origin: Origin,
 }
 
-/// Where appended batches lie now.
+/// The position of appended batches in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendInfo {
     /// Offset of the first record.
@@ -56,11 +56,11 @@ pub struct AppendInfo {
     pub next_offset: Offset,
     /// Bytes written.
     pub bytes: u64,
-    /// A flush is due, by `flush.messages` or by the bytes that wait for the disk: request one.
+    /// Whether the caller should request a flush, because of `flush.messages` or the number of unflushed bytes.
     pub flush_due: bool,
 }
 
-/// What became of a leader's append.
+/// The result of a leader append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOutcome {
     /// The batches are in the log.
@@ -76,36 +76,36 @@ pub enum AppendOutcome {
     },
 }
 
-/// Why batches were not appended. Nothing of a refused leader's append is in the log.
+/// The error of an append. A rejected leader append writes nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     /// A batch of an idempotent producer does not follow its last one.
     #[error("producer {producer_id}: sequence {found} does not follow, {expected} is expected")]
     OutOfOrderSequence {
-        /// Whose batch it is.
+        /// The producer id.
         producer_id: ProducerId,
-        /// The sequence that would follow.
+        /// The expected sequence.
         expected: i32,
         /// The batch's base sequence.
         found: i32,
     },
-    /// A newer instance of the producer has written.
+    /// The producer was fenced by a newer epoch.
     #[error("producer {producer_id}: epoch {found} is fenced by epoch {current}")]
     InvalidProducerEpoch {
-        /// Whose batch it is.
+        /// The producer id.
         producer_id: ProducerId,
         /// The newest epoch seen.
         current: ProducerEpoch,
         /// The batch's epoch.
         found: ProducerEpoch,
     },
-    /// The rules of transactions do not allow the batch.
+    /// The batch failed transaction validation.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
     /// There is no batch to append.
     #[error("nothing to append")]
     Empty,
-    /// The bytes are no whole, valid batches.
+    /// The bytes are not complete, valid batches.
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// A follower's batch does not come after the log's end.
@@ -116,7 +116,7 @@ pub enum AppendError {
         /// The offset it has.
         found: Offset,
     },
-    /// The batch is of an older leader than the log's newest.
+    /// The batch's leader epoch is below the log's latest epoch.
     #[error("batch has leader epoch {found}, the log is at epoch {latest}")]
     EpochWentBack {
         /// The log's newest epoch.
@@ -127,7 +127,7 @@ pub enum AppendError {
     /// There are no offsets left for the batch.
     #[error("the log's offsets are used up")]
     OffsetsExhausted,
-    /// The disk refused, or the log has failed.
+    /// A disk operation failed, or the log has already failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
@@ -170,11 +170,11 @@ impl From<ProducerError> for AppendError {
 #[derive(Clone, Debug)]
 struct Placed {
     header: BatchHeader,
-    /// What it says, where it ends a producer's transaction.
+    /// The parsed marker, if the batch ends a transaction.
     marker: Option<EndMarker>,
-    /// Where it lies in the buffer.
+    /// The batch's position in the buffer.
     range: Range<usize>,
-    /// What replaces its first bytes; `None` leaves them.
+    /// The replacement for the batch's prefix, if any.
     prefix: Option<[u8; PREFIX_LEN]>,
 }
 
@@ -214,10 +214,9 @@ fn stamped(bytes: &Bytes, batches: &mut [Placed], time: i64) -> Result<Bytes, Ap
 }
 
 impl Log {
-    /// Appends as the leader: gives each batch the next offsets and the leader's epoch, unless its
-    /// producer has sent it before, its sequence does not follow, or it does not fit the producer's transaction
-    /// ([`ProducerState::admit`]). Readable on return; durable when
-    /// [`Log::durable_offset`] has passed it.
+    /// Appends as the leader, assigning the next offsets and the leader epoch to each batch. Duplicates, out-of-order
+    /// sequences and batches that fail transaction validation are not appended ([`ProducerState::admit`]). The batches
+    /// are readable on return, and durable once [`Log::durable_offset`] has passed them.
     pub fn append_as_leader(&self, append: LeaderAppend) -> Result<AppendOutcome, AppendError> {
         let mut batches = parse(&append.batches)?;
         let bytes = match append.log_append_time {
@@ -280,9 +279,9 @@ impl Log {
         Ok(AppendOutcome::Appended(info))
     }
 
-    /// Appends what a leader has placed, after its checksums and the order of offsets and epochs
-    /// were checked. Offsets may leave gaps, as compaction does. On an error a prefix of the batches
-    /// may be in the log: its end tells.
+    /// Appends batches fetched from the leader, after validating their checksums and the order of their offsets and
+    /// epochs. Offsets may have gaps from compaction. After an error, a prefix of the batches may have been appended;
+    /// check the log end offset.
     pub fn append_as_follower(&self, batches: Bytes) -> Result<AppendInfo, AppendError> {
         let placed = parse(&batches)?;
         for batch in &placed {
@@ -336,7 +335,7 @@ impl Log {
         info.ok_or(AppendError::Empty)
     }
 
-    /// Writes checked batches behind the log's end, all or nothing, and publishes them.
+    /// Atomically writes validated batches at the end of the log and makes them visible.
     fn write(
         &self,
         writer: &mut Writer,
@@ -353,7 +352,7 @@ impl Log {
         self.reserve(writer, &file, position + len);
         let path = active.path(FileKind::Log);
         if let Err(error) = disk::write_at(&file, &path, &mut slices(bytes, batches), position) {
-            // Readers and recovery must not meet the half that was written.
+            // Readers and recovery must not see the partial write.
             disk::set_len(&file, &path, position).map_err(|error| self.fail(&error))?;
             writer.reserved = position;
             self.note_error(&error);
@@ -408,15 +407,15 @@ impl Log {
     }
 }
 
-/// What the producers' state says to the batches: one is a duplicate, or all are new.
+/// Validates the batches against the producer state. Either one is a duplicate or all are new.
 fn admit(
     producers: &ProducerState,
     batches: &[Placed],
     origin: Origin,
     leader_epoch: LeaderEpoch,
 ) -> Result<Option<SequenceCheck>, AppendError> {
-    // Batches that follow another of the same producer in this very append are checked against it:
-    // a client sends one batch a request, so the copy below is for others.
+    // A batch is validated against earlier batches of the same producer in this append. Clients send one batch per
+    // request, so they never cause the copy below.
     let mut ahead = None;
     for (i, Placed { header, marker, .. }) in batches.iter().enumerate() {
         let state = ahead.as_ref().unwrap_or(producers);

@@ -1,23 +1,25 @@
-//! What a log says of itself, against the checkpoint files of its log directory.
+//! The per-log checkpoint file, which overrides stale entries in the log directory's checkpoint files.
 //!
-//! Those are written every few seconds, and may be older than a truncation or a deletion when the machine stops.
-//! Believed then, they would call synced what was written after a truncation and never synced, and take what a
-//! deletion has left for a log that lost its end. So a file in the log's own directory tells how far the log is
-//! synced and where it starts, durably, before either goes down and before segments go or are compacted; and with each of
-//! them which checkpoints are older than the file:
+//! Directory checkpoints are written every few seconds, so after a crash they may predate a truncation or deletion.
+//! Recovery would then treat unsynced data written after a truncation as synced, or mistake a deletion for data loss.
+//! So a file in the log's own directory records the recovery point and the log start offset. It is written durably
+//! before either offset decreases, and before segments are deleted or compacted. Each line also gives the highest
+//! checkpoint value that it supersedes:
 //!
 //! ```text
 //! 0
 //! recovery-point 60 100
 //! log-start 20 20
 //! ```
-//! The recovery point is 60, unless a checkpoint says more than 100: only one that is newer can. The file stays, and is
-//! overtaken by checkpoints; a log whose checkpoints it would hide tells it anew when it is opened.
+//! Here the recovery point is 60, unless a directory checkpoint is above 100, which only a newer one can be. The file
+//! is never removed; later checkpoints overtake it. If it would hide a log's new checkpoints, it is rewritten when the
+//! log is opened.
 //!
-//! It also tells the recovery point of a log that no checkpoint names yet, before its second segment begins: from then
-//! on a power loss may take the end of one segment and leave the next.
+//! The file also records the recovery point of a log that is in no directory checkpoint yet, before its second segment
+//! is created. From then on, a power loss could lose the end of one segment and keep the next.
 //!
-//! Where a checkpoint is new enough already, nothing is told: retention of logs that were flushed long ago costs no fsync.
+//! Nothing is written if a directory checkpoint is recent enough, so retention on a log flushed long ago needs no
+//! fsync.
 
 use std::{fmt::Write, path::Path};
 
@@ -30,7 +32,7 @@ use crate::{disk, durable_file::read_if_present, error::StorageError, format::OW
 /// The only version of the file.
 const VERSION: &str = "0";
 
-/// An offset, and up to which one the checkpoints' are older.
+/// An offset that overrides directory checkpoints at or below `supersedes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Told {
     offset: Offset,
@@ -44,8 +46,8 @@ impl Told {
             .unwrap_or(self.offset)
     }
 
-    /// What is told from now on, of an offset that was `until_now`: no checkpoint says more than that, or than it
-    /// ever said.
+    /// The override for an offset that changes from `until_now` to `offset`. It supersedes every value that an existing
+    /// checkpoint may contain.
     fn next(earlier: Option<Self>, offset: Offset, until_now: Offset) -> Self {
         let supersedes = until_now.max(offset);
         Self {
@@ -55,7 +57,7 @@ impl Told {
     }
 }
 
-/// How far a log is synced, and where it starts.
+/// A log's recovery point and log start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bounds {
     pub(super) recovery_point: Offset,
@@ -80,7 +82,7 @@ impl Content {
         text
     }
 
-    /// `None`: it is not whole and exact.
+    /// Returns `None` if the text is incomplete or malformed.
     fn parse(text: &str) -> Option<Self> {
         let mut lines = text.strip_suffix('\n')?.split('\n');
         let version = lines.next()?;
@@ -109,16 +111,16 @@ impl Content {
     }
 }
 
-/// The file, and what it says.
+/// A log's own checkpoint file and its cached contents.
 #[derive(Debug)]
 pub(super) struct OwnCheckpoint {
     content: Mutex<Option<Content>>,
-    /// The recovery point that the last checkpoint says, and nothing has made untrue since.
+    /// The recovery point in the last directory checkpoint, as far as it is still valid.
     checkpointed: Mutex<Option<Offset>>,
 }
 
 impl OwnCheckpoint {
-    /// Of the log in `dir`; and `options` as they are by what it says.
+    /// Loads the file from `dir` and applies its overrides to `options`.
     pub(super) fn open(dir: &Path, mut options: OpenOptions) -> Result<(Self, OpenOptions), StorageError> {
         let path = dir.join(OWN_CHECKPOINT_FILE);
         let text = read_if_present(&path).map_err(StorageError::io("read", &path))?;
@@ -146,8 +148,8 @@ impl OwnCheckpoint {
         Ok((opened, options))
     }
 
-    /// Of a log that was opened, and ends where `bounds` say that it is synced to: tells them where recovery would go by
-    /// something else, though the next checkpoint said the same.
+    /// Writes `bounds` for a newly opened, fully synced log if the file would otherwise override a directory checkpoint
+    /// with those values.
     pub(super) fn tell_opened(
         &self,
         dir: &Path,
@@ -162,7 +164,7 @@ impl OwnCheckpoint {
         Ok(())
     }
 
-    /// What recovery would go by.
+    /// The recovery point that recovery would use.
     fn recovery_point_by(&self, checkpoint: Option<Offset>) -> Option<Offset> {
         match &*self.content.lock() {
             Some(content) => Some(content.recovery_point.against(checkpoint)),
@@ -177,7 +179,8 @@ impl OwnCheckpoint {
             .is_some_and(|told| told >= offset)
     }
 
-    /// Notes what a checkpoint says, if it is still `current` while nobody lowers it.
+    /// Records a directory checkpoint's recovery point if `current` still holds. The check runs under the lock, so a
+    /// truncation cannot race with it.
     pub(super) fn note_checkpoint(&self, recovery_point: Offset, current: impl FnOnce() -> bool) {
         let mut checkpointed = self.checkpointed.lock();
         if current() {
@@ -185,31 +188,31 @@ impl OwnCheckpoint {
         }
     }
 
-    /// The log was cut to `end`.
+    /// Records a truncation to `end`.
     pub(super) fn lower(&self, end: Offset) {
         let mut checkpointed = self.checkpointed.lock();
         *checkpointed = checkpointed.map(|offset| offset.min(end));
     }
 
-    /// Whether the file says more than holds from now on.
+    /// Whether the file has an offset above those in `now`.
     pub(super) fn exceeds(&self, now: Bounds) -> bool {
         self.content.lock().is_some_and(|content| {
             content.recovery_point.offset > now.recovery_point || content.log_start.offset > now.log_start
         })
     }
 
-    /// Whether neither a checkpoint nor this file tells a recovery point.
+    /// Whether neither a directory checkpoint nor this file has a recovery point.
     pub(super) fn is_unknown(&self) -> bool {
         self.checkpointed.lock().is_none() && self.content.lock().is_none()
     }
 
-    /// Whether a checkpoint that says `log_start` would be taken for an old one.
+    /// Whether a directory checkpoint with `log_start` would be treated as stale.
     pub(super) fn hides_start(&self, log_start: Offset) -> bool {
         let content = self.content.lock();
         content.is_some_and(|content| content.log_start.against(Some(log_start)) != log_start)
     }
 
-    /// Tells, durably, what holds of the log in `dir` from now on; until now `until_now` did.
+    /// Durably records that the bounds of the log in `dir` change from `until_now` to `now`.
     pub(super) fn tell(&self, dir: &Path, now: Bounds, until_now: Bounds) -> Result<(), StorageError> {
         let mut content = self.content.lock();
         let earlier = *content;

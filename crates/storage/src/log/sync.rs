@@ -1,4 +1,4 @@
-//! Flushing: fdatasync of whatever is dirty, outside the writer lock, and what it makes durable.
+//! Flushing: runs fdatasync on dirty files outside the writer lock, and advances the durable offset.
 
 use std::{fs::File, path::Path, sync::Arc, sync::atomic::Ordering};
 
@@ -28,16 +28,16 @@ struct Work {
 
 /// Why a flush did not succeed.
 enum SyncError {
-    /// The disk holds something unknown: never retried.
+    /// The contents of the disk are unknown, so the flush is never retried.
     Fatal(StorageError),
-    /// Full disk or no descriptors, before any fsync of batches failed: the next flush tries again.
+    /// Disk space or file descriptors ran out before any fsync of batches failed. The next flush retries.
     Later(StorageError),
 }
 
 impl Log {
-    /// Makes everything appended so far durable and returns the durable offset. One runs at a time;
-    /// appends and reads go on meanwhile. A flush that a truncation has crossed publishes nothing. A
-    /// failed fsync marks the log failed for good.
+    /// Makes everything appended so far durable and returns the durable offset. Flushes run one at a time, concurrently
+    /// with appends and reads. A flush that overlaps a truncation advances no offset. A failed fsync permanently fails
+    /// the log.
     pub fn flush(&self) -> Result<Offset, StorageError> {
         let _turn = self.flushing.lock();
         let work = {
@@ -109,8 +109,8 @@ impl Log {
         }))
     }
 
-    /// What a failed sync was to write is in the page cache, and the next sync would take it for written. Under the writer
-    /// lock: a truncation removes some of these files.
+    /// Rewrites indexes and snapshots after a failed sync, because the next sync would treat their cached pages as
+    /// clean. Runs under the writer lock, because a truncation removes some of these files.
     fn write_small_files_again(&self, writer: &Writer) -> Result<(), StorageError> {
         for segment in &writer.unsynced {
             disk::copy_anew(&segment.path(FileKind::OffsetIndex))?;
@@ -123,7 +123,7 @@ impl Log {
     }
 
     fn sync(&self, work: &Work) -> Result<(), SyncError> {
-        // First what can fail for want of descriptors or space, and may be tried again.
+        // Start with the steps that can fail for lack of file descriptors or disk space, which can be retried.
         if let Some(epochs) = &work.epochs {
             let path = self.files.dir().join(EPOCH_CHECKPOINT_FILE);
             disk::replace_durably(&path, epochs.as_bytes()).map_err(sort)?;
@@ -152,7 +152,7 @@ impl Log {
         Ok(())
     }
 
-    /// Everything below `end` is on the disk. The caller holds the writer lock.
+    /// Records that everything below `end` is synced. The caller holds the writer lock.
     pub(super) fn publish_synced(&self, end: Offset) -> Offset {
         debug_assert!(
             end <= self.log_end_offset(),

@@ -1,9 +1,10 @@
-//! What lies aside: replicas that lost their place here, and that only a committed deletion of their topic removes.
+//! Stray replicas: partition directories that are no longer in use but are kept until their topic's deletion is
+//! committed.
 //!
-//! The metadata that does not know a replica may be the one that is wrong: an empty quorum, or one from a backup. So
-//! the replica's directory is only renamed, to `topic-N.<id>-stray`, with a small file in it that says why. When the
-//! metadata asks for the replica again, its directory gets its name back. What is never asked for again stays, is
-//! listed by [`LogManager::aside`], and goes by [`LogManager::topic_deleted`] or [`LogManager::remove_aside`].
+//! Metadata that omits a replica may itself be wrong, for example if the quorum is empty or was restored from a backup.
+//! So the directory is only renamed to `topic-N.<id>-stray`, and a small file in it records the reason. If the metadata
+//! assigns the replica again, the directory is renamed back. Otherwise [`LogManager::aside`] lists it until
+//! [`LogManager::topic_deleted`] or [`LogManager::remove_aside`] removes it.
 
 use std::{
     fmt, fs,
@@ -32,27 +33,27 @@ use crate::{
     partition_metadata, properties,
 };
 
-/// In a directory that lies aside: why, since when, and whose it was.
+/// The file in a stray directory that records why and when it became stray, and which partition it held.
 const NOTE: &str = "aside.properties";
 
-/// Why a replica lies aside.
+/// The reason why a replica became stray.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AsideReason {
-    /// The metadata did not have the replica on this broker. Taken back when it does.
+    /// The metadata did not assign the replica to this broker. It is restored if it is assigned again.
     UnknownToMetadata,
-    /// The metadata moved the replica away from this broker, and the partition is not yet fully replicated elsewhere. Taken
-    /// back when the metadata asks for it.
+    /// The replica was reassigned away from this broker, and the partition is not yet fully replicated elsewhere. It is
+    /// restored if it is assigned again.
     Reassigned,
-    /// Its directory does not say which topic it belongs to. Taken back with the next start, once it does.
+    /// The directory has no topic id. It is restored at the next startup if it has one by then.
     Unidentified,
-    /// Another topic's replica took its name. Taken back when the metadata asks for it.
+    /// A replica of another topic needed the directory name. It is restored if it is assigned again.
     NameTaken,
-    /// The metadata had the replica in another log directory, or did not say in which of several. Taken back when it names
-    /// this one.
+    /// The metadata named another log directory, or did not select one of several copies. It is restored if the
+    /// metadata names this directory.
     LiesElsewhere,
-    /// It was damaged, lost or had failed, and nobody counted on it: it was built anew. Never taken back.
+    /// The replica was damaged, lost or failed, and was rebuilt once nothing depended on it. It is never restored.
     Damaged,
-    /// The replica moved to another log directory, and nobody knows yet that it is safe there.
+    /// The replica moved to another log directory, and the new copy is not yet known to be safe.
     MovedAway,
 }
 
@@ -66,7 +67,7 @@ impl AsideReason {
         Self::MovedAway,
     ];
 
-    /// The word for it in files and tables.
+    /// The reason's identifier in files and tables.
     pub const fn code(self) -> &'static str {
         match self {
             // Older versions and scripts know one code for both; the note has a second key.
@@ -98,37 +99,38 @@ impl fmt::Display for AsideReason {
     }
 }
 
-/// One directory that lies aside.
+/// A stray replica's directory.
 #[derive(Clone, Debug)]
 pub struct AsideLog {
-    /// The directory's name, by which [`LogManager::remove_aside`] knows it.
+    /// The directory name, which [`LogManager::remove_aside`] takes.
     pub name: String,
-    /// Where it is.
+    /// The directory's path.
     pub path: PathBuf,
-    /// The log directory that it lies in.
+    /// The log directory that contains it.
     pub directory: DirectoryId,
-    /// The topic's name then; `None` where it was too long for the directory's and nothing else tells it.
+    /// The topic name when it became stray. `None` if it was too long for the directory name and is not recorded
+    /// elsewhere.
     pub topic: Option<TopicName>,
-    /// The partition, where the topic is known.
+    /// The partition index, if the topic is known.
     pub partition: Option<PartitionIndex>,
-    /// The topic, where the directory says it.
+    /// The topic id, if the directory records it.
     pub topic_id: Option<TopicId>,
     /// Bytes of its files.
     pub bytes: u64,
-    /// When it was put aside, by this machine's clock, ms since 1970.
+    /// When it became stray, in ms since 1970 by this machine's clock.
     pub since_ms: i64,
-    /// Why.
+    /// Why it became stray.
     pub reason: AsideReason,
     /// The leader epoch of its last record, as far as its files say.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Where its log ended, as far as that was noted.
+    /// The log end offset, if it was recorded.
     log_end: Option<Offset>,
-    /// What the checkpoint files said of it.
+    /// Its last checkpointed offsets.
     offsets: PartitionOffsets,
 }
 
 impl AsideLog {
-    /// What lies at `path`, by its note, or, where an earlier version put it aside, by its name.
+    /// Loads the stray at `path` from its properties file, or from its name if an earlier version renamed it.
     pub(super) fn load(path: &Path, directory: DirectoryId) -> Self {
         let name = path
             .file_name()
@@ -164,7 +166,7 @@ impl AsideLog {
         }
     }
 
-    /// The partition, where it was put aside only because nothing said whose it was, and that is known now.
+    /// The partition name, if the replica became stray only because it had no topic id and it now has one.
     pub(super) fn identified_since(self) -> Option<PartitionName> {
         let is_known = self.reason == AsideReason::Unidentified && self.topic_id.is_some();
         self.topic.zip(self.partition).filter(|_| is_known)
@@ -176,7 +178,7 @@ impl AsideLog {
             && self.topic.as_ref() == Some(topic)
     }
 
-    /// Whether this was the broker's replica when it was put aside, wherever the metadata has it now.
+    /// Whether this was the broker's current replica when it became stray, regardless of the current assignment.
     fn was_the_replica(&self) -> bool {
         match self.reason {
             AsideReason::UnknownToMetadata
@@ -194,7 +196,7 @@ fn last_epoch(dir: &Path) -> Option<LeaderEpoch> {
     epochs.latest()
 }
 
-/// What the file in the directory says.
+/// The contents of a stray's properties file.
 #[derive(Clone, Debug)]
 struct Note {
     partition: Option<PartitionName>,
@@ -258,7 +260,7 @@ impl Note {
     }
 }
 
-/// Says in the directory why it is about to be put aside. Where that cannot be written it goes by its name.
+/// Records in the directory why it is about to become stray. If the write fails, only the directory name describes it.
 pub(super) fn note_reason(
     dir: &Path,
     name: &PartitionName,
@@ -280,27 +282,27 @@ pub(super) fn note_reason(
     }
 }
 
-/// Removes the note of a directory that has its name again.
+/// Removes the properties file from a restored directory.
 pub(super) fn forget_reason(dir: &Path) {
     if let Err(error) = remove_durably(&dir.join(NOTE)) {
-        // Nobody reads it where it is.
+        // The file is ignored outside a stray directory.
         tracing::debug!(dir = %dir.display(), %error, "an old note was not removed");
     }
 }
 
-/// Why nothing was removed.
+/// The error of [`LogManager::remove_aside`].
 #[derive(Debug, thiserror::Error)]
 pub enum RemoveAsideError {
-    /// Nothing of that name lies aside.
+    /// No stray replica has this name.
     #[error("nothing called {0:?} lies aside in this broker's log directories")]
     Unknown(String),
-    /// The disk refused.
+    /// A disk operation failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
 
 impl LogManager {
-    /// Everything that lies aside in the log directories that are online, the oldest first. Not blocking.
+    /// Lists the stray replicas in the online log directories, oldest first. Not blocking.
     pub fn aside(&self) -> Vec<AsideLog> {
         self.aside_where(|_| true)
     }
@@ -320,7 +322,7 @@ impl LogManager {
         strays
     }
 
-    /// As [`LogManager::aside`], of those that are wanted: there may be as many as there are replicas.
+    /// Like [`LogManager::aside`], but filtered, because there may be as many strays as replicas.
     fn aside_where(&self, is_wanted: impl Fn(&AsideLog) -> bool) -> Vec<AsideLog> {
         let online = self.online_directories();
         let aside = self.aside.lock();
@@ -333,7 +335,7 @@ impl LogManager {
         wanted
     }
 
-    /// Removes, for good, what lies aside under this name. Its files go in the background.
+    /// Permanently removes the stray with this name. Its files are deleted in the background.
     pub fn remove_aside(&self, name: &str) -> Result<AsideLog, RemoveAsideError> {
         let Some(log) = self.aside_where(|log| log.name == name).pop() else {
             return Err(RemoveAsideError::Unknown(name.to_owned()));
@@ -342,7 +344,7 @@ impl LogManager {
         Ok(log)
     }
 
-    /// The metadata has been seen to delete the topic: nothing that lies aside of it will be asked for again. Blocking.
+    /// Removes the strays of a topic that the metadata has deleted. Blocking.
     pub fn topic_deleted(&self, topic_id: TopicId) -> Result<(), StorageError> {
         let of_topic = self.aside_where(|log| log.topic_id == Some(topic_id));
         of_topic
@@ -351,14 +353,14 @@ impl LogManager {
             .fold(Ok(()), Result::and)
     }
 
-    /// Lists a directory that was put aside.
+    /// Adds a directory to the list of strays.
     pub(super) fn note_aside(&self, path: &Path, directory: usize) {
         let log = AsideLog::load(path, self.directories[directory].id());
         self.aside.lock().push(log);
     }
 
-    /// Renames what lies aside for its removal. A deletion of the topic `counts` for the replica too: the next start does
-    /// not miss it.
+    /// Renames a stray for removal. `counts` is true for a topic deletion, which also deletes the replica itself, so
+    /// that the next startup does not report it as missing.
     fn discard_aside(&self, log: &AsideLog, counts: bool) -> Result<(), StorageError> {
         let Some(home) = self.online(log.directory).map(|at| &self.directories[at]) else {
             return Err(StorageError::Offline {
@@ -371,7 +373,7 @@ impl LogManager {
                 home.health().note(&error);
                 return Err(error);
             }
-            // Somebody has removed it by hand.
+            // It was removed manually.
             Err(_) => {}
             Ok(()) => {
                 if !counts {
@@ -386,9 +388,8 @@ impl LogManager {
         Ok(())
     }
 
-    /// Gives a replica its place back that lies aside, where the metadata asks for it and nothing else is here: whole as
-    /// it was when it was put aside. Where there are several, the one in the directory that the metadata names, and the last
-    /// of those. The caller holds the lock on the name.
+    /// Restores a stray replica unchanged, when the metadata assigns it and the broker has no other copy. Among several
+    /// strays, it picks the latest one in the log directory that the metadata names. The caller holds the name lock.
     pub(super) fn take_back(
         &self,
         partition: TopicPartition,
@@ -441,8 +442,8 @@ impl LogManager {
         self.open_again(partition, offline, config.clone()).map(Some)
     }
 
-    /// Removes the old copies of replicas that have moved to another directory and are whole there: the last run ended, or
-    /// the disk refused, before they could go.
+    /// Removes the old copies of replicas that have moved to another directory and are intact there. They are left over
+    /// if the process stopped or a disk operation failed before their removal.
     pub(super) fn discard_moved_away_copies(&self) {
         for aside in self.aside_where(|log| log.reason == AsideReason::MovedAway) {
             let id = aside.topic_id.zip(aside.partition);
@@ -471,7 +472,7 @@ fn bytes_in(dir: &Path) -> u64 {
     sizes.map(|metadata| metadata.len()).sum()
 }
 
-/// When the directory got its name, or was last touched, ms since 1970.
+/// When the directory was renamed or last modified, in ms since 1970.
 fn renamed_ms(dir: &Path) -> i64 {
     fs::metadata(dir).map_or(0, |metadata| metadata.ctime().saturating_mul(1000))
 }

@@ -1,9 +1,10 @@
-//! A replica that lies in several log directories: an old disk was plugged in again after its replacement
-//! had been filled. So does one that a directory misses, or cannot read, while another has it.
+//! Contested replicas: those found in several log directories, for example because an old disk was reattached after its
+//! replacement had been filled. A replica is also contested if it is missing or unreadable in one directory and present
+//! in another.
 //!
-//! Its logs are opened and none of them is used until the metadata says in which directory the replica lies
-//! (KIP-858). That one is the replica, be it the shorter one; what lies elsewhere becomes stray. Where the
-//! metadata names none of them the replica is offline, and everything stays where it is.
+//! All copies are opened, but none is used until the metadata names the replica's directory (KIP-858). That copy
+//! becomes the replica even if it is shorter, and the others become strays. If the metadata names none of them, the
+//! replica is offline and no copy is touched.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -14,7 +15,7 @@ use super::{
 };
 use crate::{checkpoint::PartitionName, error::StorageError, log::Log, log_config::LogConfig};
 
-/// A directory's claim to hold a replica: the log, or why it did not open.
+/// One directory's copy of a replica: the open log, or the reason why it failed to open.
 #[derive(Clone, Debug)]
 pub(super) enum Claim {
     Open(Hosted),
@@ -45,7 +46,7 @@ impl Claim {
         }
     }
 
-    /// The log, where it opened.
+    /// The log, if it opened.
     pub(super) fn open(&self) -> Option<&Hosted> {
         match self {
             Self::Open(hosted) => Some(hosted),
@@ -55,7 +56,7 @@ impl Claim {
 }
 
 impl Replicas {
-    /// Notes what a directory holds of a partition. With the second one the partition is contested.
+    /// Records a directory's copy of a partition. A second copy makes the partition contested.
     pub(super) fn claim(&mut self, partition: TopicPartition, claim: Claim) {
         if let Some(claims) = self.contested.get_mut(&partition) {
             claims.push(claim);
@@ -76,13 +77,13 @@ impl Replicas {
         }
     }
 
-    /// Notes again what [`Self::take`] had taken out, of a partition that was contested: it still is, for what
-    /// the metadata means may be what is gone.
+    /// Puts back a copy that [`Self::take`] removed from a contested partition. The partition stays contested, because
+    /// the metadata may name a copy that is gone.
     pub(super) fn keep_contested(&mut self, partition: TopicPartition, claim: Claim) {
         self.contested.entry(partition).or_default().push(claim);
     }
 
-    /// Takes out what is known of a partition: one claim at a time where it is contested.
+    /// Removes and returns the partition's copy, or one of its copies if it is contested.
     pub(super) fn take(&mut self, partition: TopicPartition) -> Option<Claim> {
         if let Some(hosted) = self.hosted.remove(&partition) {
             return Some(Claim::Open(hosted));
@@ -106,13 +107,13 @@ impl Replicas {
         used.chain(contested)
     }
 
-    /// Every claim to a contested partition.
+    /// Every copy of every contested partition.
     pub(super) fn contested_claims(&self) -> impl Iterator<Item = (TopicPartition, &Claim)> {
         let claims = self.contested.iter();
         claims.flat_map(|(&partition, claims)| claims.iter().map(move |claim| (partition, claim)))
     }
 
-    /// The name of everything that is not a copy; once for each claim where it is contested.
+    /// The names of all replicas except future logs. A contested replica appears once per copy.
     pub(super) fn current(&self) -> impl Iterator<Item = (TopicPartition, &PartitionName)> {
         let hosted = self.hosted.iter().map(|(&id, hosted)| (id, &hosted.name));
         let offline = self.offline.iter().map(|(&id, offline)| (id, &offline.name));
@@ -128,7 +129,7 @@ impl Replicas {
         self.hosted.named(name).chain(others.map(|(id, _)| id))
     }
 
-    /// Whether something here bears the partition's own name, and not that of a copy.
+    /// Whether the partition has a current log here, as opposed to only a future log.
     pub(super) fn has_current(&self, partition: TopicPartition) -> bool {
         self.hosted.contains_key(&partition)
             || self.offline.contains_key(&partition)
@@ -137,7 +138,7 @@ impl Replicas {
 }
 
 impl LogManager {
-    /// Says which replicas were found in several directories.
+    /// Logs the replicas that were found in several directories.
     pub(super) fn report_contested(&self) {
         for (partition, claims) in &self.replicas.read().contested {
             tracing::warn!(
@@ -148,9 +149,9 @@ impl LogManager {
         }
     }
 
-    /// Decides what a contested replica is, by the directory `home` that the metadata names: its log, with
-    /// `config`. The others are stray from then on. `None` where nothing is contested; an error, and nothing
-    /// changed, where the metadata names a directory that holds none of the logs, or one that does not open.
+    /// Resolves a contested replica to the copy in `home`, the directory that the metadata names, and returns its log
+    /// with `config` applied. The other copies become strays. Returns `None` if the replica is not contested. Fails
+    /// without changing anything if `home` has no copy or its copy does not open.
     ///
     /// The caller holds the lock on `name`.
     pub(super) fn decide_contest(
@@ -163,14 +164,14 @@ impl LogManager {
         let Some(claims) = self.replicas.read().contested.get(&partition).cloned() else {
             return Ok(None);
         };
-        // What is offline may come back and hold it too.
+        // An offline directory may come back with another copy.
         self.home_for(home)?;
         let dirs = listed(&claims);
         let is_meant =
             |claim: &Claim| claim.name() == name && Some(self.directories[claim.directory()].id()) == home;
         let (mut meant, mut others): (Vec<Claim>, Vec<Claim>) = claims.into_iter().partition(is_meant);
         if meant.is_empty() {
-            // Where the operator has left one, that one.
+            // If the operator has left only one copy, use it.
             let is_here = |claim: &Claim| {
                 let home = &self.directories[claim.directory()];
                 home.is_offline() || claim.dir().try_exists().unwrap_or(true)
@@ -230,8 +231,8 @@ impl LogManager {
         Ok(Some(log))
     }
 
-    /// The log that the metadata means does not open. Whatever else there is stays, for it may be all that can
-    /// be read.
+    /// Handles a selected copy that fails to open. The other copies are kept, because they may be the only readable
+    /// data.
     fn still_contested(&self, partition: TopicPartition, error: StorageError, dirs: &str) -> StorageError {
         let mut replicas = self.replicas.write();
         // It may be worse than it was.
@@ -250,7 +251,7 @@ impl LogManager {
         }
     }
 
-    /// A log that is not the replica could not be renamed. The next start decides again.
+    /// Keeps an unselected copy that could not be renamed. The next startup resolves it again.
     fn leave_where_it_is(&self, partition: TopicPartition, claim: &Claim, error: &StorageError) {
         tracing::error!(%partition, dir = %claim.dir().display(), %error, "it could not be renamed and stays");
         let Claim::Open(Hosted { log, name, directory }) = claim else {
@@ -263,7 +264,7 @@ impl LogManager {
     }
 }
 
-/// What the checkpoint files are to say of an open log.
+/// The offsets to checkpoint for an open log.
 pub(super) fn offsets_of(partition: TopicPartition, log: &Log) -> PartitionOffsets {
     let start = log.log_start_offset();
     PartitionOffsets {

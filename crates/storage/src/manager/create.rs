@@ -1,4 +1,4 @@
-//! Creating a partition's log, or opening one again that lacked only space or descriptors.
+//! Creating a partition's log, and reopening one that failed for lack of disk space or file descriptors.
 
 use std::{fs, sync::Arc};
 
@@ -21,27 +21,29 @@ use crate::{
     partition_metadata,
 };
 
-/// What became of the search for a replica.
+/// The result of looking for an existing replica.
 pub(super) enum Sought {
     Open(Arc<Log>),
-    /// Nothing of it is here, and nothing speaks against making it.
+    /// The replica does not exist here and may be created.
     Absent,
 }
 
 impl LogManager {
-    /// The log of a partition, created if it is not here yet, with `config` from here on: one that was found
-    /// at the start has had no settings but defaults, and retention must never go by those. A replica that was put aside
-    /// by [`LogManager::mark_stray`] is taken back. A directory of that name that belongs to another topic is put aside.
-    /// A replica that could not be had for want of space or descriptors is tried again, also without being asked for
-    /// (see [`LogManager::on_replica_recovered`]); one that is damaged stays [`StorageError::Failed`] until it is deleted or
-    /// [marked as damaged](LogManager::mark_damaged): only then is it built anew. So is one whose log was here and has
-    /// vanished, and one that lies in several directories of which `home` is none; where it is one of them, that one
-    /// has the replica.
+    /// Returns a partition's log, creating it if necessary, and applies `config`. A log loaded at startup has only
+    /// default settings until then, and retention must never use those.
     ///
-    /// A new log goes where [`LogManager::wish`] wants it, else into the directory `home`, where the metadata
-    /// says one (KIP-858), else into the one with the fewest logs. [`StorageError::Offline`] where the
-    /// directory of an old or a new log cannot be used, whatever was wished: a replica is not built anew while
-    /// the old one may come back.
+    /// - A replica that [`LogManager::mark_stray`] renamed is restored. A directory with the same name that belongs to
+    ///   another topic becomes stray.
+    /// - A replica that fails for lack of disk space or file descriptors is retried, also in the background (see
+    ///   [`LogManager::on_replica_recovered`]).
+    /// - A damaged replica returns [`StorageError::Failed`] until it is deleted or [marked as
+    ///   damaged](LogManager::mark_damaged), and only then is rebuilt. The same applies if its log has disappeared, or
+    ///   if it is in several directories and none of them is `home`. If one of them is `home`, that copy is used.
+    ///
+    /// A new log goes to the directory set by [`LogManager::wish`], otherwise to `home` if the metadata names one
+    /// (KIP-858), otherwise to the directory with the fewest logs. Returns [`StorageError::Offline`] if the directory
+    /// of the existing or new log is unusable, regardless of any preference, because a replica is not rebuilt while the
+    /// old one may come back.
     pub fn create(
         &self,
         partition: TopicPartition,
@@ -71,7 +73,7 @@ impl LogManager {
         if let Sought::Open(log) = self.seek(partition, name, home, config)? {
             return Ok(log);
         }
-        // A wish does not make up for a directory that may come back with the log.
+        // A preferred directory does not override an offline one that may come back with the log.
         let directory = self.home_for(home)?;
         let wished = self.wishes.take(name).and_then(|id| self.online(id));
         let new = NewLog {
@@ -82,7 +84,7 @@ impl LogManager {
         self.make(wished.unwrap_or(directory), &new)
     }
 
-    /// Looks for the replica wherever it may lie, and opens it. The caller holds the lock on its name.
+    /// Looks for the replica in all directories and opens it. The caller holds the lock on its name.
     pub(super) fn seek(
         &self,
         partition: TopicPartition,
@@ -117,10 +119,10 @@ impl LogManager {
                 log.set_config(config.clone());
                 return Ok(Sought::Open(log));
             }
-            // What it was to be a copy of is not here. It may only be offline: then so is the replica.
+            // The future log's source is absent. If its directory is only offline, the replica is offline too.
             self.home_for(home)?;
             if home.is_some_and(|id| !id.is_zero()) {
-                // It lay there when the copy was begun: lost, or put aside by a swap that went wrong.
+                // The source existed when the move began, so it was lost or a failed swap made it stray.
                 return Err(StorageError::Failed {
                     path: future.dir(),
                     reason: "only a copy is left here of the log, which is gone from its own directory"
@@ -134,12 +136,12 @@ impl LogManager {
         Ok(taken_back.map_or(Sought::Absent, Sought::Open))
     }
 
-    /// Whether what did not open is a future log that has no current one.
+    /// Whether the offline replica is a future log without a current log.
     pub(super) fn is_future(&self, offline: &Offline) -> bool {
         offline.dir != self.directories[offline.directory].partition_dir(&offline.name)
     }
 
-    /// Opens a future log again that lacked only space or descriptors.
+    /// Reopens a future log that failed for lack of disk space or file descriptors.
     fn open_future_again(&self, partition: TopicPartition, offline: Offline) -> Result<(), StorageError> {
         let home = &self.directories[offline.directory];
         if home.is_offline() {
@@ -157,8 +159,8 @@ impl LogManager {
         Ok(())
     }
 
-    /// The log that is here, unless the replica is to lie in a directory that is offline: what lies elsewhere
-    /// may be from before it moved there.
+    /// Returns the existing log, unless the assigned directory is offline. A copy elsewhere may predate a move to that
+    /// directory.
     fn found(
         &self,
         partition: TopicPartition,
@@ -171,7 +173,7 @@ impl LogManager {
         Ok(found)
     }
 
-    /// The log, where it is open and its directory online.
+    /// The log, if it is open and its directory is online.
     pub(super) fn usable(&self, partition: TopicPartition) -> Result<Option<Arc<Log>>, StorageError> {
         let replicas = self.replicas.read();
         let Some(hosted) = replicas.hosted.get(&partition) else {
@@ -184,7 +186,7 @@ impl LogManager {
         Ok(Some(Arc::clone(&hosted.log)))
     }
 
-    /// Where a new log goes.
+    /// Chooses the directory for a new log.
     pub(super) fn home_for(&self, assigned: Option<DirectoryId>) -> Result<usize, StorageError> {
         let assigned = assigned.filter(|id| !id.is_zero());
         let directory = match assigned {
@@ -196,8 +198,7 @@ impl LogManager {
         })
     }
 
-    /// Puts aside what has the partition's name in a directory where no replica that is known here lies. The
-    /// caller holds the lock on the name.
+    /// Marks an untracked directory with the partition's name as stray. The caller holds the name lock.
     pub(super) fn free_place(&self, directory: usize, name: &PartitionName) -> Result<(), StorageError> {
         let home = &self.directories[directory];
         let dir = home.partition_dir(name);
@@ -243,7 +244,7 @@ impl LogManager {
             return Err(StorageError::Failed { path: dir, reason });
         }
         let offsets = home.offline_offsets(&offline.name);
-        // What has failed may be the sync of its name.
+        // The earlier failure may have been the sync of the directory entry.
         let opened = home
             .sync()
             .and_then(|()| Log::open(&dir, config, options(offsets.recovery_point, offsets.log_start)));
@@ -267,7 +268,7 @@ impl LogManager {
             log.restore_first_dirty_offset(offset);
         }
         if report.lost {
-            // The start would have reported it, so that the replica leaves the ISR: nobody does now.
+            // Only startup reports a loss so that the replica leaves the ISR. Nothing would report it now.
             let reason = "records that were durable are missing".to_owned();
             let damaged = Offline {
                 reason: reason.clone(),
@@ -296,7 +297,7 @@ impl LogManager {
         self.miss_no_longer(partition, &name);
         let mut replicas = self.replicas.write();
         if replicas.closed {
-            // The close that came in between does not know of this log; nobody has written to it.
+            // A concurrent close has missed this log. Nothing has been written to it.
             drop(replicas);
             log.close(true)?;
             return Err(StorageError::Closed { path: log.dir() });
@@ -314,7 +315,7 @@ impl LogManager {
     /// Frees a directory name that another topic's replica still has, hosted or offline.
     fn put_aside_holder_of(&self, name: &PartitionName) -> Result<(), StorageError> {
         let mut holders: Vec<_> = self.replicas.read().holders_of(name).collect();
-        // A contested one, once for each claim.
+        // A contested replica appears once per copy.
         holders.dedup();
         for holder in holders {
             tracing::warn!(%holder, topic = %name.0, partition = %name.1, "its directory's name is wanted for another topic");
@@ -323,7 +324,7 @@ impl LogManager {
         Ok(())
     }
 
-    /// The online directory with the fewest logs, the first of several; a full one only where all are.
+    /// The first online directory with the fewest logs. A full directory is chosen only if all are full.
     fn emptiest_directory(&self) -> Option<usize> {
         let replicas = self.replicas.read();
         let mut counts: Vec<_> = (0..self.directories.len())
@@ -342,7 +343,7 @@ impl LogManager {
     }
 }
 
-/// How a log is opened that nobody has closed properly.
+/// The options for opening a log that was not closed cleanly.
 pub(super) fn options(recovery_point: Option<Offset>, log_start: Option<Offset>) -> OpenOptions {
     OpenOptions {
         recovery_point,

@@ -1,4 +1,4 @@
-//! Deleting a partition's log, or putting it aside: by renaming first, removing later, or never.
+//! Deleting a partition's log or marking it stray. Both rename the directory; only deletion later removes it.
 
 use std::{fs, io};
 
@@ -12,12 +12,12 @@ use super::{
 };
 use crate::{checkpoint::PartitionName, error::StorageError};
 
-/// What becomes of a replica that loses its place.
+/// What happens to a replica that is taken out of service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     /// It is removed after a delay.
     Deleted,
-    /// It is kept.
+    /// It is kept as a stray.
     Aside(AsideReason),
 }
 
@@ -31,15 +31,15 @@ impl Fate {
 }
 
 impl LogManager {
-    /// Deletes a partition's log: the directory is renamed at once, so that the topic's name is free
-    /// when this returns, and removed after `file.delete.delay.ms`. The log is closed; who still holds
-    /// it gets [`StorageError::Closed`]. A partition that is not here is no error.
+    /// Deletes a partition's log. The directory is renamed immediately, so the name is free on return, and is removed
+    /// after `file.delete.delay.ms`. Remaining users of the log get [`StorageError::Closed`]. Deleting an absent
+    /// partition succeeds.
     pub fn delete(&self, partition: TopicPartition) -> Result<(), StorageError> {
         self.lock_and_put_aside(partition, Fate::Deleted)
     }
 
-    /// Puts a partition's log aside that the metadata does not know on this broker: renamed and closed like a deleted
-    /// one, but kept, since it may be the metadata that is wrong. [`LogManager::create`] takes it back;
+    /// Marks a log as stray because the metadata does not assign it to this broker. It is renamed and closed like a
+    /// deleted log, but kept in case the metadata is wrong. [`LogManager::create`] restores it;
     /// [`LogManager::topic_deleted`] and [`LogManager::remove_aside`] remove it.
     pub fn mark_stray(&self, partition: TopicPartition) -> Result<(), StorageError> {
         self.lock_and_put_aside(partition, Fate::Aside(AsideReason::UnknownToMetadata))
@@ -50,8 +50,8 @@ impl LogManager {
         self.lock_and_put_aside(partition, Fate::Aside(AsideReason::Reassigned))
     }
 
-    /// Puts a partition's log aside that is damaged, lost or has failed, and on which nobody counts:
-    /// [`LogManager::create`] builds it anew. What there was of it is kept, and listed by [`LogManager::aside`].
+    /// Marks a damaged, lost or failed log as stray, so that [`LogManager::create`] can rebuild it. The cluster must no
+    /// longer depend on it. Its files are kept and listed by [`LogManager::aside`].
     pub fn mark_damaged(&self, partition: TopicPartition) -> Result<(), StorageError> {
         self.lock_and_put_aside(partition, Fate::Aside(AsideReason::Damaged))
     }
@@ -75,14 +75,14 @@ impl LogManager {
         self.drop_future(partition)?;
         let was_contested = self.replicas.read().contested.contains_key(&partition);
         let fate = match fate {
-            // Which of them was the replica is not known.
+            // It is not known which copy was the replica.
             Fate::Aside(
                 AsideReason::UnknownToMetadata | AsideReason::Reassigned | AsideReason::NameTaken,
             ) if was_contested => Fate::Aside(AsideReason::LiesElsewhere),
             fate => fate,
         };
         loop {
-            // Into a variable of its own, or the lock would be held for the renaming.
+            // A separate binding releases the lock before the rename.
             let taken = self.replicas.write().take(partition);
             let Some(claim) = taken else {
                 return Ok(());
@@ -99,7 +99,7 @@ impl LogManager {
         }
     }
 
-    /// Renames and closes what one directory holds of a partition, and nothing here knows any more.
+    /// Renames and closes one directory's copy of a partition. The copy is no longer in the replica maps.
     pub(super) fn put_claim_aside(
         &self,
         partition: TopicPartition,
@@ -109,7 +109,7 @@ impl LogManager {
         let (name, directory) = (claim.name(), claim.directory());
         let home = &self.directories[directory];
         if home.is_offline() {
-            // Nothing there can be renamed. The next run that can use it finds what the metadata says then.
+            // Nothing can be renamed in an offline directory. The next run that can use it checks the metadata again.
             if let Claim::Open(hosted) = claim
                 && let Err(error) = hosted.log.close(false)
             {
@@ -140,7 +140,7 @@ impl LogManager {
         home.give_up(name);
         tracing::info!(%partition, to = %to.display(), "put aside");
         if let Claim::Open(hosted) = claim
-            // What is kept is kept whole, unless it has failed.
+            // A stray is flushed on close, unless the log has failed.
             && let Err(error) = hosted.log.close(fate != Fate::Deleted && !hosted.log.has_failed())
         {
             tracing::warn!(log = %to.display(), %error, "a log that was put aside did not close");
@@ -157,8 +157,8 @@ impl LogManager {
                 self.schedule_removal(to, Monotonic::now() + self.config.file_delete_delay);
             }
         }
-        // The rename is not synced here. Were it undone by a power loss, the directory would still say of
-        // which topic it is, and be put aside again; and a later creation syncs both.
+        // The rename is not synced here. If a power loss undoes it, the directory still has its topic id and is renamed
+        // again. Creating a log later syncs both changes.
         Ok(())
     }
 

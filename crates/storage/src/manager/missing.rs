@@ -1,5 +1,6 @@
-//! Replicas that the checkpoint files speak of and that are not where they were: a disk has lost them, or they
-//! lie elsewhere now. None is built anew, nor taken from elsewhere unseen, while it may still count.
+//! Missing replicas: those that the checkpoint files list but the directory no longer contains, because the disk lost
+//! them or they were moved. While the cluster may still depend on one, it is neither rebuilt nor silently replaced by a
+//! copy from another directory.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use super::{
 use crate::{checkpoint::PartitionName, error::StorageError};
 
 impl DataDirectory {
-    /// Notes what the checkpoint files speak of and `listing` does not show.
+    /// Records the partitions that are in the checkpoint files but not in `listing`.
     pub(super) fn miss_what_vanished(&self, listing: &Listing, checkpoints: &CheckpointedOffsets) {
         for name in checkpoints.names() {
             if listing.partitions.binary_search(name).is_ok() {
@@ -27,22 +28,22 @@ impl DataDirectory {
                 );
                 self.miss(name, offsets);
             } else {
-                // Who takes the name next must not inherit its offsets.
+                // The next partition with this name must not inherit its offsets.
                 self.give_up(name);
             }
         }
     }
 
-    /// Whether something has the partition's name, or nobody can say.
+    /// Whether a directory with the partition's name exists, or its existence cannot be checked.
     fn may_hold(&self, name: &PartitionName) -> bool {
         self.partition_dir(name).try_exists().unwrap_or(true)
     }
 }
 
 impl LogManager {
-    /// A replica that one directory misses and another has was moved by hand, or built anew there, if that one
-    /// has all that was durable in the first. Otherwise, and where the first has something that cannot be read,
-    /// both claim to hold it: the other may be an old disk.
+    /// Matches missing replicas with copies in other directories. A copy that has everything that was durable in the
+    /// original directory was moved manually or rebuilt there. Otherwise, or if the original is unreadable, the replica
+    /// is contested, because the other copy may be on an old disk.
     pub(super) fn compare_missing_with_others(&self) {
         let missing = self.directories.iter().flat_map(DataDirectory::missing);
         let missing: BTreeSet<PartitionName> = missing.collect();
@@ -77,7 +78,7 @@ impl LogManager {
         }
     }
 
-    /// Where the longest log ends that is open of a partition.
+    /// The highest log end offset among the partition's open logs.
     fn longest(&self, partition: TopicPartition) -> Option<Offset> {
         let replicas = self.replicas.read();
         let claims = replicas.contested.get(&partition).into_iter().flatten();
@@ -86,9 +87,9 @@ impl LogManager {
         open.map(|Hosted { log, .. }| log.log_end_offset()).max()
     }
 
-    /// Fails a replica whose log was in the directory where the metadata has it, and is there no more: an empty
-    /// one in its place would count for as much. It is offline until it is deleted or marked stray. What is known
-    /// to have been another topic's is missed no longer: that topic is gone with its name.
+    /// Fails a replica whose log has disappeared from its assigned directory, because an empty replacement would be
+    /// trusted like the original. It stays offline until it is deleted or marked stray. A missing log that belonged to
+    /// an earlier topic with the same name is forgotten.
     pub(super) fn refuse_what_vanished(
         &self,
         partition: TopicPartition,
@@ -119,7 +120,7 @@ impl LogManager {
         Err(StorageError::Failed { path, reason })
     }
 
-    /// A replica that the directory misses, as one that does not open.
+    /// Represents a missing replica as an offline one.
     fn missed(&self, directory: usize, name: &PartitionName) -> Offline {
         let home = &self.directories[directory];
         let dir = home.partition_dir(name);
@@ -137,8 +138,8 @@ impl LogManager {
         }
     }
 
-    /// Forgets that a replica has vanished: it is here, or nobody counts on it. What another topic of the name
-    /// has lost is still missed.
+    /// Clears a replica's missing state, because it is present or no longer needed. A missing replica of another topic
+    /// with the same name is not cleared.
     pub(super) fn miss_no_longer(&self, partition: TopicPartition, name: &PartitionName) {
         let misses = |home: &&DataDirectory| home.misses(name, partition.topic_id);
         for home in self.directories.iter().filter(misses) {

@@ -1,9 +1,9 @@
-//! What a leader lets into its log, by whom it comes from: the rules of transactions (KIP-98, KIP-890).
+//! Transaction validation of leader appends (KIP-98, KIP-890).
 //!
-//! A producer's first batch of a transaction is taken only if its coordinator knows of the partition: else nobody
-//! would write a marker here, and consumers would wait for ever. The coordinator is asked before the append, and
-//! meanwhile the transaction may end. So whoever asks takes a [`TransactionGuard`] first, and the append looks
-//! whether a marker has come since: a batch never lands behind the end of its own transaction.
+//! The first batch of a transaction is accepted only if the coordinator has added the partition. Otherwise no marker
+//! would be written here, and consumers would wait forever. The transaction may end between that verification and the
+//! append. So the caller takes a [`TransactionGuard`] before verifying, and the append checks whether a marker has
+//! arrived since. A batch is therefore never appended after the end of its own transaction.
 
 use protocol::{
     CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId,
@@ -12,30 +12,30 @@ use protocol::{
 
 use super::{ProducerState, SequenceCheck, SequenceError};
 
-/// Who appends to a leader's log.
+/// The source of a leader append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A producer: its sequence must follow, and what it repeats is recognised.
+    /// A producer. Its sequence is validated and duplicates are detected.
     Client(Permit),
-    /// A coordinator with records of its own, such as committed offsets. In a transaction they have the
-    /// producer's id and epoch, and each batch has sequence 0: none is taken for a repetition.
+    /// A coordinator that writes its own records, such as committed offsets. In a transaction they carry the producer's
+    /// id and epoch. Every batch has sequence 0, and none is treated as a duplicate.
     Coordinator(Permit),
-    /// A transaction's coordinator, with the end of it: one batch of [`EndMarker::batch`].
+    /// A transaction coordinator that writes a marker: one batch from [`EndMarker::batch`].
     Marker(TransactionVersion),
 }
 
 /// Whether a batch may begin a transaction in the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permit {
-    /// It may not: it belongs to none, or to one that is open here.
+    /// It may not. The batch is non-transactional or belongs to a transaction that is already open here.
     Inside,
-    /// The coordinator knows of the partition; it was asked after this guard was taken.
+    /// The coordinator verified the partition after this guard was taken.
     Begin(TransactionGuard),
-    /// Nobody was asked: `transaction.partition.verification.enable` is off.
+    /// Verification was skipped because `transaction.partition.verification.enable` is off.
     Unverified,
 }
 
-/// Says when its holder began to ask a coordinator. Costs nothing to take, or to drop.
+/// Records when a verification with the coordinator began. It is free to create and drop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransactionGuard {
     producer_id: ProducerId,
@@ -47,13 +47,13 @@ pub struct TransactionGuard {
 }
 
 impl TransactionGuard {
-    /// The leadership under which it was taken, and the only one in which it counts.
+    /// The leader epoch in which the guard was taken. It is valid only in that epoch.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
 }
 
-/// What has to be done before a transactional batch is appended.
+/// The verification that a transactional batch needs before it is appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Joining {
     /// Nothing: the producer's transaction is open here. Append with [`Permit::Inside`].
@@ -63,13 +63,13 @@ pub enum Joining {
     Ask(TransactionGuard),
 }
 
-/// Why a leader refuses a batch by the rules of transactions.
+/// The reason why a batch failed transaction validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
     /// On the wire: `INVALID_TXN_STATE`.
     #[error("producer {producer_id} has no open transaction here, and its batch may not begin one")]
     NotBegun {
-        /// Whose batch it is.
+        /// The producer id.
         producer_id: ProducerId,
     },
     /// On the wire: `INVALID_TXN_STATE`.
@@ -77,7 +77,7 @@ pub enum TransactionError {
         "producer {producer_id} has a transaction open since offset {first_offset}, and the batch is not part of it"
     )]
     Outside {
-        /// Whose batch it is.
+        /// The producer id.
         producer_id: ProducerId,
         /// Where the transaction begins.
         first_offset: Offset,
@@ -87,7 +87,7 @@ pub enum TransactionError {
         "an earlier transaction of producer {producer_id}, since offset {first_offset}, has not ended here"
     )]
     StillOpen {
-        /// Whose batch it is.
+        /// The producer id.
         producer_id: ProducerId,
         /// Where the earlier transaction begins.
         first_offset: Offset,
@@ -95,19 +95,19 @@ pub enum TransactionError {
     /// On the wire: `TRANSACTION_COORDINATOR_FENCED`.
     #[error("producer {producer_id}: coordinator epoch {found} is fenced by epoch {current}")]
     CoordinatorFenced {
-        /// Whose transaction was to be ended.
+        /// The producer id.
         producer_id: ProducerId,
-        /// The newest coordinator that has ended one here.
+        /// The highest coordinator epoch that has ended one of the producer's transactions here.
         current: CoordinatorEpoch,
-        /// The marker's.
+        /// The marker's coordinator epoch.
         found: CoordinatorEpoch,
     },
     /// On the wire: `NOT_LEADER_OR_FOLLOWER`: the batch may be sent again.
     #[error("the coordinator was asked in leader epoch {taken_in}, the log is led in epoch {leader_epoch}")]
     LedAnew {
-        /// The guard's.
+        /// The guard's leader epoch.
         taken_in: LeaderEpoch,
-        /// The append's.
+        /// The append's leader epoch.
         leader_epoch: LeaderEpoch,
     },
     /// On the wire: `INVALID_RECORD`.
@@ -115,20 +115,20 @@ pub enum TransactionError {
     ControlRecords,
 }
 
-/// Why a leader refuses a producer's batch.
+/// The reason why a leader rejects a producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProducerError {
-    /// By its sequence or epoch.
+    /// The sequence or epoch is invalid.
     #[error(transparent)]
     Sequence(#[from] SequenceError),
-    /// By the rules of transactions.
+    /// Transaction validation failed.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
 }
 
 impl ProducerState {
-    /// What has to be done before a transactional batch of this producer is appended in `leader_epoch`. An older
-    /// epoch of the producer is refused here already, before anybody is asked.
+    /// Returns the verification that this producer's transactional batch needs in `leader_epoch`. A stale producer
+    /// epoch is rejected here, before the coordinator is contacted.
     pub fn join(
         &self,
         producer_id: ProducerId,
@@ -153,7 +153,7 @@ impl ProducerState {
         })
     }
 
-    /// What a leader does with a batch that is not yet in the log. `marker` is what a control batch says.
+    /// Validates a batch before the leader appends it. `marker` is the parsed content of a control batch.
     pub fn admit(
         &self,
         header: &BatchHeader,
@@ -191,8 +191,9 @@ impl ProducerState {
         Ok(SequenceCheck::New)
     }
 
-    /// A V1 marker was appended at `offset` by the leader: who asked the coordinator before it asked about the
-    /// transaction that has ended. Under V2 the epoch tells: the marker has the next one, whose guards stay good.
+    /// Invalidates the guards taken before the leader appended a V1 marker at `offset`, because they verified the
+    /// transaction that has now ended. V2 does not need this: its marker bumps the epoch, and guards for the new epoch
+    /// stay valid.
     pub fn void_guards(&mut self, producer_id: ProducerId, offset: Offset) {
         if let Some(producer) = self.producers.get_mut(&producer_id) {
             producer.guards_void_at = Some(offset);
@@ -210,7 +211,7 @@ impl ProducerState {
         }
     }
 
-    /// A producer of V2 has a new epoch for each transaction: one that is unknown here begins at 0. Under V1 its
+    /// A V2 producer has a new epoch for each transaction, so an unknown one must begin at sequence 0. Under V1, its
     /// earlier batches may have been deleted.
     fn check_beginning(
         &self,
@@ -236,7 +237,8 @@ impl ProducerState {
         permit: Permit,
         leader_epoch: LeaderEpoch,
     ) -> Result<(), TransactionError> {
-        // Markers of other leaders void no guard here: what is open now may be a later transaction than was asked about.
+        // Markers written by other leaders do not invalidate guards here, so the open transaction may be later than the
+        // verified one.
         if let Permit::Begin(guard) = permit
             && guard.leader_epoch != leader_epoch
         {
@@ -248,7 +250,7 @@ impl ProducerState {
         let known = self.producers.get(&producer_id);
         let open = known.and_then(|producer| producer.entry.transaction_start);
         let is_current = known.is_some_and(|producer| producer.entry.epoch == header.producer_epoch);
-        // Whoever asked before a transaction ended here asked about that one, whatever is open by now: under V1 the next has
+        // A guard taken before a transaction ended verified that transaction, not the one open now. Under V1 both have
         // the same epoch.
         let is_void = |guard: TransactionGuard| match known {
             Some(producer) => is_current && producer.guards_void_at >= Some(guard.taken_at),
@@ -263,7 +265,7 @@ impl ProducerState {
                 Err(TransactionError::NotBegun { producer_id })
             }
             Some(_) if is_current => Ok(()),
-            // Taken in, the batch would share the fate of the earlier transaction.
+            // If accepted, the batch would be committed or aborted with the earlier transaction.
             Some(first_offset) => Err(TransactionError::StillOpen {
                 producer_id,
                 first_offset,
@@ -304,8 +306,8 @@ impl ProducerState {
         }
         let is_fenced = match version {
             TransactionVersion::V1 => epoch < entry.epoch,
-            // The epoch is the next transaction's too. With nothing open the marker is a repetition, whose sender
-            // never heard that it was written.
+            // The next transaction has this epoch too. If none is open, the marker is a retry whose sender never got
+            // the response.
             TransactionVersion::V2 => {
                 epoch < entry.epoch || (epoch == entry.epoch && entry.transaction_start.is_some())
             }
