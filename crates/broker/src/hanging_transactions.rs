@@ -58,7 +58,7 @@ fn tell(hanging: &[HangingTransaction], told: &BTreeSet<Place>) -> BTreeSet<Plac
             partition,
             first_offset,
             producer_id = transaction.producer_id,
-            "a transaction hangs: no coordinator will end it, and consumers of committed records see nothing behind it; \
+            "a transaction hangs: no coordinator will end it, and read_committed consumers cannot read past it; \
              end it with `ottla transactions abort --topic {topic} --partition {partition} --start-offset {first_offset}`"
         );
     }

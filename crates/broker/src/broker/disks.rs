@@ -94,6 +94,6 @@ pub(super) async fn note_registration(
     }
     match tokio::task::spawn_blocking(move || logs.losses_are_known()).await {
         Ok(Ok(())) | Err(_) => {}
-        Ok(Err(error)) => warn!(%error, "after an unclean stop the next start takes the page cache for lost"),
+        Ok(Err(error)) => warn!(%error, "after an unclean shutdown, the next start will assume that unflushed data was lost"),
     }
 }

@@ -75,7 +75,7 @@ impl ClusterClock {
             if self.0.started.elapsed() >= UNKNOWN_TIME_TIMEOUT && self.may_log() {
                 warn!(
                     "the controller does not know the cluster's time: fewer than half of the registered brokers \
-                     tell it theirs, or it is of an earlier release. Until it does, this broker deletes nothing by \
+                     report their time, or it runs an older release. Until it does, this broker deletes nothing by \
                      age. Start the brokers that are down, or unregister those that are gone for good"
                 );
             }
@@ -97,8 +97,7 @@ impl ClusterClock {
                 let (cluster, believed) = (date(cluster_ms), date(believed_ms));
                 warn!(
                     %cluster, %believed,
-                    "the cluster's clocks have leapt ahead of the time that has passed: until this broker starts \
-                     anew, it deletes by the time that has passed"
+                    "the cluster's clocks have leapt ahead of the time that has passed: retention ignores the clock jump until this broker restarts"
                 );
             }
         } else if self.0.state.lock().said.take().is_some() {

@@ -207,7 +207,7 @@ impl ControllerClient {
         send: impl AsyncFn(ControllerRpc<Channel>, Q) -> Result<R, tonic::Status>,
     ) -> Result<R, ControllerError> {
         let mut pause = RETRY_PAUSE;
-        let mut why = String::from("the time was up before it was looked for");
+        let mut why = String::from("the deadline expired before the controller lookup began");
         while Instant::now() < deadline {
             let active = match timeout_at(deadline, self.locator.find()).await {
                 Ok(Ok(active)) => active,

@@ -57,7 +57,7 @@ impl VoterCache {
             .find_map(|file| match storage::read_if_present(file) {
                 Ok(text) => parse(&text?),
                 Err(error) => {
-                    warn!(file = %file.display(), %error, "who votes on the metadata cannot be read");
+                    warn!(file = %file.display(), %error, "failed to read the cached quorum voters");
                     None
                 }
             });

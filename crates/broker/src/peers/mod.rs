@@ -136,7 +136,7 @@ impl Relay {
             Err(_) => return failed(ErrorCode::RequestTimedOut),
         };
         if reply.len() != reads.len() {
-            tracing::warn!(%leader, "another broker answered for other partitions than it was asked for");
+            tracing::warn!(%leader, "another broker's response does not match the requested partitions");
             return failed(ErrorCode::UnknownServerError);
         }
         reply.into_iter().map(wire::records).collect()

@@ -237,7 +237,7 @@ impl Client {
                         SessionEnd::Refused(refused) => return Err(refused),
                         SessionEnd::VouchedFor => continue,
                         SessionEnd::Fenced => {
-                            warn!("the controller fenced this broker: it resigns and registers anew");
+                            warn!("the controller fenced this broker: resigning leaderships and registering again");
                             self.standing.resign();
                             String::from("fenced")
                         }
@@ -260,7 +260,7 @@ impl Client {
             };
             if Instant::now() >= complain_at {
                 complain_at = Instant::now() + COMPLAIN_EVERY;
-                warn!(reason = %why, "no session with the controllers; trying on");
+                warn!(reason = %why, "no session with the controllers; retrying");
             }
             tokio::select! {
                 () = self.stop.cancelled() => return Ok(()),

@@ -28,7 +28,7 @@ pub(super) async fn watch_lease(standing: Arc<SessionState>, timeout: Duration, 
             () = expired => {
                 warn!(
                     timeout_ms = timeout.as_millis(),
-                    "no controller was heard of for the session timeout: resigning every leadership"
+                    "no contact with a controller within the session timeout: resigning every leadership"
                 );
                 standing.resign();
             }

@@ -305,7 +305,7 @@ impl Pending {
                 partition = %place.1,
                 leader = %to,
                 %error,
-                "a transaction cannot be ended in this partition yet: consumers that read what is committed wait"
+                "a transaction cannot be ended in this partition yet: read_committed consumers are blocked"
             );
         }
         let pause = FIRST_PAUSE * (1 << (attempts - 1).min(16));
