@@ -1,4 +1,4 @@
-//! The time by which sessions are judged, and this machine's date.
+//! The clock for session timeouts, and this machine's wall clock.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -6,15 +6,15 @@ use tokio::time::Instant;
 
 use crate::decisions::Now;
 
-/// Counts the time in which the event loop listened. A loop that stood still (a stopped process, a sleeping
-/// machine) has not listened either: what it missed does not count against the brokers.
+/// A clock that advances only while the event loop runs. A paused loop (a stopped process, a suspended machine)
+/// receives no heartbeats, so the pause does not count towards the brokers' session timeouts.
 pub(super) struct Clock {
     read_at: Instant,
     millis: f64,
 }
 
 impl Clock {
-    /// The most that passes between two readings. The loop looks around more often than that.
+    /// The most that the clock advances between two readings. The loop wakes more often than this.
     const STEP: Duration = Duration::from_millis(500);
 
     /// Begins at zero.
@@ -34,7 +34,7 @@ impl Clock {
     }
 }
 
-/// What this machine's clock says, in milliseconds since 1970.
+/// The wall clock time in milliseconds since the Unix epoch.
 pub(super) fn wall_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

@@ -1,22 +1,21 @@
-//! How a controller becomes the active one and ceases to be it: Raft's role, the claim, and what others are
-//! told of both.
+//! How a controller becomes active and steps down: its Raft role, its claim on the log, and how both are published.
 //!
-//! # While the quorum is silent
+//! # While the quorum is unresponsive
 //!
-//! The followers of a leader vote for nobody else for as long as Raft's lease, 500 ms after a majority heard of
-//! it last. Until that moment, [`Role::lease_until`], no other controller can be active. After it:
+//! Followers vote for no other candidate during the Raft lease, which ends 500 ms after a majority last heard from the
+//! leader. Until then ([`Role::lease_until`]), no other controller can be active. After the lease expires:
 //!
-//! * *Nothing is proposed.* Raft would refuse it, and what is decided behind it would rest on nothing. Requests
-//!   wait; what the sessions bring about is decided and waits too.
-//! * *Heartbeats are answered, without saying that the broker is not fenced.* A broker leads for the session timeout
-//!   after it was last told so (`session/lease.rs` of the broker). Another controller gives every broker a full
-//!   session timeout from its own claim on, which comes after the lease's end. So whoever was told within the lease
-//!   has stopped leading before the other one fences it for its silence. An answer that says nothing keeps the
-//!   session, and no more.
-//! * *Half a session timeout later* this controller steps down: the other half is left for the brokers to find
-//!   another one that may be active by now, before they stop leading.
+//! - *Nothing is proposed.* Raft would reject the proposal, which would invalidate later decisions based on it.
+//!   Requests wait. Changes caused by sessions are decided, and wait too.
+//! - *Heartbeat responses no longer confirm that the broker is unfenced.* A broker leads its partitions for one session
+//!   timeout after the last confirmation (the broker's `session/lease.rs`). A new controller gives every broker a full
+//!   session timeout from its own claim, which comes after the lease expires. So a broker that was confirmed within the
+//!   lease stops leading before the new controller fences it for missed heartbeats. A response without the confirmation
+//!   only keeps the session open.
+//! - *Half a session timeout later* this controller steps down. That leaves the brokers the other half to find a new
+//!   active controller before they stop leading.
 //!
-//! When a majority answers within that time, everything goes on in the same term, with the same sessions.
+//! If a majority responds within that time, the controller continues in the same term with the same sessions.
 
 use std::time::Duration;
 
@@ -30,11 +29,11 @@ use super::{CLAIM_PAUSE, EventLoop, LoopSettings};
 use crate::metric;
 use crate::raft::{LogPosition, Proposal, ProposalError, Role};
 
-/// Where the loop stands.
+/// The event loop's leadership state.
 pub(super) enum Leadership {
     /// Another controller leads, or this one has yet to claim the log.
     Standby,
-    /// The claim is on its way.
+    /// The claim entry is proposed but not yet committed.
     Claiming {
         epoch: LeaderEpoch,
         claim: ClaimId,
@@ -42,15 +41,15 @@ pub(super) enum Leadership {
         /// The sessions of an earlier claim in this term.
         kept: Option<Box<Active>>,
     },
-    /// This controller decides.
+    /// This controller is active and makes decisions.
     Active(Box<Active>),
-    /// An entry of the claim was refused, so that none behind it can have an effect: the log must be claimed
-    /// again. The sessions go on.
+    /// A proposal under this claim was rejected, so no later one can take effect and the log must be claimed again. The
+    /// sessions stay open.
     Void(Box<Active>),
 }
 
 impl Leadership {
-    /// Whoever keeps the sessions, deciding or not.
+    /// The state that holds the sessions, whether or not this controller may make decisions.
     pub(super) fn sessions(&mut self) -> Option<&mut Active> {
         match self {
             Self::Standby | Self::Claiming { kept: None, .. } => None,
@@ -62,7 +61,7 @@ impl Leadership {
         }
     }
 
-    /// Whoever may decide.
+    /// The active state, if this controller may make decisions.
     pub(super) fn deciding(&mut self) -> Option<&mut Active> {
         match self {
             Self::Active(active) => Some(active),
@@ -79,13 +78,13 @@ impl Leadership {
     }
 }
 
-/// How long after the end of Raft's lease a controller waits for its quorum before it steps down.
+/// How long after the Raft lease expires a controller waits for its quorum before it steps down.
 fn patience(settings: &LoopSettings) -> Duration {
     settings.quorum_timeout.min(settings.session_timeout / 2)
 }
 
 impl EventLoop {
-    /// Begins and ends leadership as Raft says.
+    /// Takes or gives up leadership according to the Raft role.
     pub(super) async fn follow_role(&mut self) {
         let role = self.node.role();
         let now = Instant::now();
@@ -104,7 +103,7 @@ impl EventLoop {
         self.publish_view(&role);
     }
 
-    /// Claims the log, where that has to be done.
+    /// Claims the log if this controller has no valid or pending claim.
     async fn claim(&mut self, epoch: LeaderEpoch) {
         let kept = match std::mem::replace(&mut self.leadership, Leadership::Standby) {
             Leadership::Standby => None,
@@ -130,7 +129,7 @@ impl EventLoop {
         };
     }
 
-    /// Decides no more, and says so to whoever waits for a decision.
+    /// Stops making decisions and rejects the requests that wait for one.
     pub(super) fn step_down(&mut self) {
         let mut leadership = std::mem::replace(&mut self.leadership, Leadership::Standby);
         if let Some(epoch) = leadership.epoch() {
@@ -146,7 +145,7 @@ impl EventLoop {
         self.rebalance_at = None;
     }
 
-    /// An entry of the claim was refused: the claim is used up.
+    /// Invalidates the claim after one of its proposals was rejected.
     pub(super) fn claim_is_void(&mut self) {
         self.leadership = match std::mem::replace(&mut self.leadership, Leadership::Standby) {
             Leadership::Active(mut active) => {
@@ -159,7 +158,7 @@ impl EventLoop {
         };
     }
 
-    /// The claim is settled: where it holds, this controller is active.
+    /// Handles the outcome of the claim. If it took effect, this controller becomes active.
     pub(super) fn claimed(&mut self, result: Result<LogPosition, ProposalError>) {
         let (epoch, claim, kept) = match std::mem::replace(&mut self.leadership, Leadership::Standby) {
             Leadership::Claiming {
@@ -200,7 +199,7 @@ impl EventLoop {
                     .map(|interval| Instant::now() + interval);
                 self.leadership = Leadership::Active(active);
             }
-            // A later look at the role claims again, or waits for another leader.
+            // The next role check claims the log again, or waits for another leader.
             Ok(_) | Err(_) => {
                 tracing::warn!(%epoch, ?result, "the claim did not take hold");
                 self.claim_at = Instant::now() + CLAIM_PAUSE;
@@ -209,7 +208,7 @@ impl EventLoop {
         }
     }
 
-    /// Tells others who decides.
+    /// Publishes which controller is active.
     pub(super) fn publish_view(&self, role: &Role) {
         let own = role
             .leader
@@ -220,7 +219,7 @@ impl EventLoop {
                 address: address.clone(),
                 epoch: role.epoch,
             });
-        // One that claims again goes on being the one to ask.
+        // A controller that is claiming the log again remains the destination for requests.
         let is_self = match &self.leadership {
             Leadership::Active(_) | Leadership::Void(_) | Leadership::Claiming { kept: Some(_), .. } => true,
             Leadership::Standby | Leadership::Claiming { kept: None, .. } => false,
@@ -233,7 +232,7 @@ impl EventLoop {
             lease_until: role.lease_until,
         };
         self.view.send_if_modified(|published| {
-            // The lease moves on with every answer of a follower: that is news to nobody.
+            // Every follower response extends the lease, so that alone does not notify watchers.
             published.lease_until = view.lease_until;
             let changed = *published != view;
             if changed {
@@ -244,7 +243,7 @@ impl EventLoop {
     }
 }
 
-/// Resolves when the claim is settled; never where there is none.
+/// Resolves with the outcome of the pending claim. It never resolves if there is none.
 pub(super) async fn claimed(leadership: &mut Leadership) -> Result<LogPosition, ProposalError> {
     match leadership {
         Leadership::Claiming { proposal, .. } => proposal.await,

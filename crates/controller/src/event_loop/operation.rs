@@ -1,5 +1,5 @@
-//! A request to the active controller on its way through the event loop: decided once, answered when
-//! what was decided is committed.
+//! A request to the active controller as it passes through the event loop. It is decided once, and the response is sent
+//! when the decision is committed.
 
 use std::fmt;
 
@@ -9,14 +9,14 @@ use tokio::sync::oneshot;
 
 use crate::decisions::{Outcome, View};
 
-/// How the entry that carries a decision ended.
+/// The outcome of the log entry that carries a decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CommitOutcome {
-    /// The decision holds; an image of at least this offset shows it.
+    /// The decision is committed and is visible in every image at or after this offset.
     Committed(Offset),
     /// The decision never reached the log.
     NotController,
-    /// Leadership was lost while the decision was in flight: nobody knows whether it holds.
+    /// Leadership was lost while the decision was in flight, so it may or may not be committed.
     Unknown,
     /// The decision contradicts the image, which is a defect; nothing was proposed.
     Contradiction(String),
@@ -28,10 +28,10 @@ pub(crate) enum CallError {
     /// Nothing was decided, or nothing of it reached the log.
     #[error("this controller is not the active one")]
     NotController,
-    /// The decision may hold or not.
+    /// The decision may or may not be committed.
     #[error("leadership was lost before the decision was known to be committed; its outcome is unknown")]
     OutcomeUnknown,
-    /// A defect.
+    /// The decision contradicts the metadata, which is a bug.
     #[error("the decision contradicts the metadata: {0}")]
     Contradiction(String),
     /// The controller is stopping.
@@ -39,14 +39,14 @@ pub(crate) enum CallError {
     Stopping,
 }
 
-/// Answers a request when its decision is settled.
+/// Sends a request's response once the outcome of its decision is known.
 pub(crate) type ResponseCallback = Box<dyn FnOnce(CommitOutcome) + Send>;
 
 /// What an operation decided.
 pub(crate) struct Decided {
-    /// To be committed together.
+    /// The records to commit together.
     pub(crate) records: Vec<MetadataRecord>,
-    /// Called when they are, or never will be.
+    /// Called with the outcome of committing the records.
     pub(crate) answer: ResponseCallback,
 }
 
@@ -55,11 +55,11 @@ pub(crate) trait Operation: Send {
     /// Decides on the speculative image.
     fn decide(self: Box<Self>, view: View<'_>) -> Decided;
 
-    /// Answers that this controller is not the active one.
+    /// Rejects the request because this controller is not the active one.
     fn refuse(self: Box<Self>);
 }
 
-/// The result of a [`Call`]: what was decided, and the offset that shows it.
+/// The result of a [`Call`], with the offset from which it is visible in images.
 pub(crate) type CallResult<R> = Result<(R, Offset), CallError>;
 
 /// An operation whose result goes to one waiting task.
@@ -69,7 +69,7 @@ pub(crate) struct Call<D, R> {
 }
 
 impl<D, R> Call<D, R> {
-    /// The operation, and where its result arrives.
+    /// Returns the operation and the receiver for its result.
     pub(crate) fn new(decide: D) -> (Box<Self>, oneshot::Receiver<CallResult<R>>) {
         let (reply, result) = oneshot::channel();
         (Box::new(Self { decide, reply }), result)
@@ -90,7 +90,7 @@ where
         Decided {
             records,
             answer: Box::new(move |settled| {
-                // Whoever asked may have gone; the decision holds all the same.
+                // The caller may have stopped waiting, which does not affect the decision.
                 let _ = reply.send(match settled {
                     CommitOutcome::Committed(offset) => Ok((result, offset)),
                     CommitOutcome::NotController => Err(CallError::NotController),

@@ -1,4 +1,4 @@
-//! What passes between the event loop and the stream of one broker's session.
+//! The messages between the event loop and the stream of one broker's session.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use tokio::sync::{oneshot, watch};
 
 use crate::decisions::SessionId;
 
-/// A broker asks for a session.
+/// A broker's request to open a session.
 #[derive(Debug)]
 pub(crate) struct OpenSession {
     /// Its first message.
     pub(crate) register: Box<Register>,
-    /// Told when the registration is committed, or refused.
+    /// Notified when the registration is committed or rejected.
     pub(crate) reply: oneshot::Sender<Result<OpenedSession, OpenSessionError>>,
 }
 
@@ -23,30 +23,30 @@ pub(crate) struct OpenedSession {
     pub(crate) broker: BrokerId,
     pub(crate) session: SessionId,
     pub(crate) broker_epoch: BrokerEpoch,
-    /// The registration is in images from here on.
+    /// The offset from which images contain the registration.
     pub(crate) catch_up_to: Offset,
     pub(crate) controller_epoch: LeaderEpoch,
-    /// What the stream shall say.
+    /// The state for the stream to send to the broker.
     pub(crate) signal: watch::Receiver<SessionSignal>,
 }
 
 /// Why a session did not begin.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum OpenSessionError {
-    /// Somebody else is active, or nobody, or it is not known.
+    /// This controller is not active. Another one may be.
     NotActive,
-    /// The broker cannot be part of the cluster as it is.
+    /// The broker's registration was rejected with this error.
     Refused(KafkaError),
 }
 
-/// What a session's stream shall tell the broker; the newest is enough.
+/// The state that a session's stream sends to the broker. Only the latest value matters.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SessionSignal {
-    /// Heartbeats answered so far: each one is answered, even if nothing else changed.
+    /// The number of heartbeats processed so far. Each gets a response, even if nothing else changed.
     pub(crate) answered: u64,
-    /// How the broker stands.
+    /// The broker's state.
     pub(crate) state: BrokerState,
-    /// Set once: the stream says this and ends.
+    /// The reason to close the stream, which is sent first. It is set at most once.
     pub(crate) end: Option<SessionEnd>,
 }
 
@@ -70,14 +70,14 @@ pub(crate) enum SessionEvent {
     Disconnected,
 }
 
-/// What each live broker has applied of the metadata log; −1 where it has not said yet.
+/// The metadata offset that each live broker has applied, or −1 if it has not reported one yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Applied {
     pub(crate) brokers: BTreeMap<BrokerId, Offset>,
 }
 
 impl Applied {
-    /// Whether all of them show what `offset` changed.
+    /// Whether every live broker has applied `offset`.
     pub(crate) fn everywhere(&self, offset: Offset) -> bool {
         self.brokers.values().all(|&applied| applied >= offset)
     }

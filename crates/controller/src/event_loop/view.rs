@@ -1,4 +1,4 @@
-//! Who decides, as this controller tells others.
+//! The active controller, as this controller reports it to others.
 
 use std::time::Instant;
 
@@ -7,16 +7,16 @@ use protocol::{BrokerId, LeaderEpoch};
 
 use crate::raft::Role;
 
-/// Who decides, as far as this controller knows.
+/// This controller's view of which controller is active.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ActiveView {
-    /// The active controller; `None` while nobody is known.
+    /// The active controller, or `None` if it is unknown.
     pub active: Option<ActiveController>,
     /// Whether it is this one.
     pub is_self: bool,
     /// The controller epoch (Raft term) that this controller knows of.
     pub epoch: LeaderEpoch,
-    /// Raft has stopped for good on this controller, for this reason.
+    /// The reason, if Raft has stopped permanently on this controller.
     pub failed: Option<String>,
     /// See [`Role::lease_until`].
     pub(crate) lease_until: Option<Instant>,
@@ -50,8 +50,8 @@ impl ActiveController {
     }
 }
 
-/// The leader as the hint for others, where it is not this controller: a leader may still be claiming,
-/// but it is the one to ask.
+/// The Raft leader to redirect requests to, unless it is this controller. The leader may still be claiming the log, but
+/// it is the right destination.
 pub(super) fn known_active(role: &Role) -> Option<ActiveController> {
     if role.leading {
         return None;

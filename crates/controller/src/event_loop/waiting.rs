@@ -1,4 +1,4 @@
-//! Who waits for what is in flight, and the loop's end of each session.
+//! The waiters for in-flight records, and the event loop's end of each broker session.
 
 use protocol::{BrokerEpoch, IncarnationId, Offset};
 use tokio::sync::{oneshot, watch};
@@ -7,7 +7,7 @@ use super::operation::{ResponseCallback, CommitOutcome};
 use super::session_messages::{OpenedSession, SessionEnd, OpenSessionError, SessionSignal};
 use crate::decisions::{Registered, SessionId};
 
-/// Waits until a group of records is settled.
+/// The party to notify when the outcome of a group of records is known.
 pub(super) enum CommitWaiter {
     /// Nobody.
     Nobody,
@@ -18,12 +18,12 @@ pub(super) enum CommitWaiter {
 }
 
 impl CommitWaiter {
-    /// Tells whoever waits that there is no result, and why.
+    /// Notifies the waiter that there is no result, and why.
     pub(super) fn fail(self, settled: CommitOutcome) {
         match self {
             Self::Nobody => {}
             Self::ResponseCallback(answer) => answer(settled),
-            // Registering again is harmless, whatever became of this one.
+            // Registering again is harmless whether or not this registration was committed.
             Self::Session(pending) => pending.refuse(OpenSessionError::NotActive),
         }
     }
@@ -38,9 +38,9 @@ pub(super) struct PendingSession {
 }
 
 impl PendingSession {
-    /// Tells the broker that its session does not begin.
+    /// Notifies the broker that its session was rejected.
     pub(super) fn refuse(self, refusal: OpenSessionError) {
-        // A broker that has gone needs no answer.
+        // The broker may have disconnected.
         let _ = self.reply.send(Err(refusal));
     }
 }
@@ -55,7 +55,7 @@ pub(super) struct SessionLink {
 }
 
 impl SessionLink {
-    /// Has the stream say why, and end.
+    /// Makes the stream send the reason and close.
     pub(super) fn end(&self, end: SessionEnd) {
         self.signal.send_modify(|signal| {
             if end == SessionEnd::Fenced {

@@ -1,4 +1,4 @@
-//! Tells a want that may pass (no free file descriptor, no space) from a disk that fails.
+//! Distinguishes temporary resource exhaustion (file descriptors, disk space) from a disk failure.
 
 use std::error::Error;
 use std::io;
@@ -6,7 +6,7 @@ use std::io;
 use rustix::io::Errno;
 use storage::{AppendError, StorageError};
 
-/// Whether the operation lacked something that may come back by itself: it may be tried again.
+/// Whether the error is resource exhaustion, in which case the operation may be retried.
 pub(super) fn is_exhaustion(error: &(dyn Error + 'static)) -> bool {
     if let Some(error) = error.downcast_ref::<StorageError>() {
         return error.is_exhaustion();
@@ -19,7 +19,7 @@ pub(super) fn is_exhaustion(error: &(dyn Error + 'static)) -> bool {
         if let Some(Errno::MFILE | Errno::NFILE | Errno::NOSPC | Errno::DQUOT) = errno {
             return true;
         }
-        // Its `source` is that of the error it was made of, not that error.
+        // `io::Error::source` skips the wrapped error and returns that error's source.
         if let Some(inner) = error.get_ref() {
             return is_exhaustion(inner);
         }

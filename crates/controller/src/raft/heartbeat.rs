@@ -1,9 +1,9 @@
-//! A follower's answers to its leader: what is appended is answered when it is on disk, a heartbeat as soon as
-//! Raft has heard it.
+//! A follower's responses to its leader. An append is acknowledged once it is on disk, and a heartbeat as soon as Raft
+//! has processed it.
 //!
-//! openraft answers both when everything that it has accepted is on disk. On a disk that takes seconds a leader
-//! then hears nothing for as long, although everybody follows it: it takes no proposals, and its controller has to
-//! reckon with another one.
+//! openraft acknowledges both only when everything it has accepted is on disk. If a flush takes seconds, the leader
+//! gets no response for that long although every voter still follows it. It then accepts no proposals, and its
+//! controller must assume that another one may be active.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::types::{LogId, Raft, TypeConfig, Vote};
 
 type Answer = Result<AppendEntriesResponse<TypeConfig>, RaftError<TypeConfig>>;
 
-/// Hands a leader's message to Raft and answers it.
+/// Passes a leader's request to Raft and returns the response.
 pub(super) async fn append(raft: &Raft, request: AppendEntriesRequest<TypeConfig>) -> Answer {
     let told = raft.extension::<AckedLogPosition>();
     let (vote, previous) = (request.vote, request.prev_log_id);
@@ -32,7 +32,7 @@ pub(super) async fn append(raft: &Raft, request: AppendEntriesRequest<TypeConfig
         tokio::select! {
             biased;
             answer = &mut answer => return answer,
-            // Raft takes messages in order: it has heard the heartbeat when it answers this.
+            // Raft handles messages in order, so it has processed the heartbeat when this returns.
             heard = follows(raft, vote) => {
                 if heard == Some(true) {
                     return Ok(AppendEntriesResponse::Success);
@@ -47,8 +47,8 @@ pub(super) async fn append(raft: &Raft, request: AppendEntriesRequest<TypeConfig
     answer
 }
 
-/// Whether Raft holds this vote once it has seen to what came before. Not `with_raft_state`: that logs an error
-/// where nobody waits for the answer any more, as when the disk was faster.
+/// Whether Raft holds this vote after processing all earlier messages. This avoids `with_raft_state`, which logs an
+/// error if the caller has stopped waiting, as happens when the flush finishes first.
 async fn follows(raft: &Raft, vote: Vote) -> Option<bool> {
     let (tell, heard) = oneshot::channel();
     let asked = raft.external_request(move |state| {
@@ -58,12 +58,12 @@ async fn follows(raft: &Raft, vote: Vote) -> Option<bool> {
     heard.await.ok()
 }
 
-/// What this follower has told the leader of one term that it has on disk. It stays true for as long as the vote
-/// does: such a log is only added to.
+/// The log position that this follower has acknowledged as durable to the leader of one term. It stays valid while the
+/// vote is unchanged, because the log is only appended to during that time.
 #[derive(Clone, Default)]
 struct AckedLogPosition(Arc<Mutex<Option<OnDisk>>>);
 
-/// Up to where the log is on disk, said in answer to this vote.
+/// A vote, and the last log id that was acknowledged as durable under it.
 type OnDisk = (Vote, Option<LogId>);
 
 impl AckedLogPosition {
@@ -76,7 +76,7 @@ impl AckedLogPosition {
         let mut known = self.0.lock();
         match &mut *known {
             Some((of, told)) if *of == vote => *told = last.max(*told),
-            // An answer may be late; the vote of a later leader stays.
+            // A late response must not replace the vote of a newer leader.
             Some((of, _)) if of.leader_id > vote.leader_id => {}
             _ => *known = Some((vote, last)),
         }

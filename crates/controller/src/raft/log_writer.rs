@@ -1,9 +1,9 @@
-//! The one thread through which everything reaches the metadata log's disk, strictly in order.
+//! The single thread that performs all writes to the metadata log's disk, strictly in order.
 //!
-//! It drains its queue: appends that waited while the disk was busy share one write and one flush,
-//! and only then are reported durable. Votes, truncations and purges take their place in the same
-//! queue. After the first failure nothing is written any more: an fsync is never retried. Want of file
-//! descriptors or space is no failure: whoever waits goes on waiting, as for a slow disk.
+//! Appends that queued while the disk was busy share one write and one flush, and are reported durable only afterwards.
+//! Votes, truncations and purges go through the same queue. After the first failure nothing more is written: an fsync
+//! is never retried. Running out of file descriptors or disk space is not a failure: the write is retried and callers
+//! keep waiting, as with a slow disk.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -27,9 +27,9 @@ use crate::metric;
 
 /// How often the hint of the committed entry is written, at most.
 const COMMITTED_HINT_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two attempts while there are no descriptors, or no space.
+/// The retry delay while file descriptors or disk space are exhausted.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
-/// How often a person is told so.
+/// How often that exhaustion is logged.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reports the end of a job that its sender waits for.
@@ -43,7 +43,7 @@ pub(crate) enum Job {
         batches: Bytes,
         /// Index of the last one.
         last_index: u64,
-        /// Told when they are on disk.
+        /// Notified when the batches are on disk.
         flushed: IOFlushed<TypeConfig>,
     },
     /// Remove everything from this offset on.
@@ -99,7 +99,7 @@ impl LogWriter {
         Ok(Self { queue, ending })
     }
 
-    /// From now on want of descriptors or space is waited for no longer: the process ends.
+    /// Stops retrying when file descriptors or disk space are exhausted, because the process is shutting down.
     pub(crate) fn end_patience(&self) {
         self.ending.store(true, Ordering::Relaxed);
     }
@@ -132,7 +132,7 @@ struct Writer<F> {
     state: QuorumState,
     hint_written: Instant,
     hint_is_due: bool,
-    /// The first failure; every later job is answered with it.
+    /// The first failure. Every later job fails with it.
     failed: Option<(io::ErrorKind, String)>,
     durable: F,
 }
@@ -202,7 +202,7 @@ impl<F: Fn(u64)> Writer<F> {
                             w.store_state()?;
                             w.log.close(true).map_err(io::Error::other)
                         });
-                        // Whoever waits for the end may open the log again.
+                        // Release the lock first, because the caller may reopen the log immediately.
                         self.lock = None;
                         answer(done, result);
                         return;
@@ -269,7 +269,7 @@ impl<F: Fn(u64)> Writer<F> {
         next
     }
 
-    /// Appends what of these batches is not in the log: an attempt that was cut short may have left some.
+    /// Appends the batches that are not yet in the log. An interrupted attempt may have written some of them.
     fn append_missing(&mut self, batches: &Bytes) -> io::Result<()> {
         let end = self.log.log_end_offset();
         let mut at = 0;
@@ -315,7 +315,7 @@ impl<F: Fn(u64)> Writer<F> {
         Ok(())
     }
 
-    /// A hint is worth no waiting: without descriptors or space it is written some other time.
+    /// Writes the committed hint. If file descriptors or disk space are exhausted, it is postponed without blocking.
     fn write_hint(&mut self) {
         if !self.hint_is_due || self.failed.is_some() {
             return;
@@ -324,13 +324,12 @@ impl<F: Fn(u64)> Writer<F> {
         if let Err(error) = self.store_state()
             && !is_exhaustion(&error)
         {
-            // Remembered, and answered to the next job that is waited for.
+            // The failure is stored and returned to the next job that has a waiter.
             self.fail(&error);
         }
     }
 
-    /// Does the work, again and again while only descriptors or space are wanting. It must be one that can be
-    /// repeated.
+    /// Runs `work`, retrying while file descriptors or disk space are exhausted. `work` must be safe to repeat.
     fn guarded(&mut self, mut work: impl FnMut(&mut Self) -> io::Result<()>) -> io::Result<()> {
         loop {
             if let Some((kind, message)) = &self.failed {
@@ -383,6 +382,6 @@ pub(crate) fn offset_after(id: LogId) -> io::Result<Offset> {
 }
 
 fn answer(done: Done, result: io::Result<()>) {
-    // Whoever waited may have gone: the work is done all the same.
+    // The caller may have stopped waiting, which does not undo the work.
     let _ = done.send(result);
 }

@@ -52,7 +52,7 @@ impl fmt::Display for Command {
     }
 }
 
-/// The answer of the state machine: that the entry is in the image.
+/// The state machine's response, which confirms that the entry is applied to the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Applied;
 
@@ -62,7 +62,7 @@ impl fmt::Display for Applied {
     }
 }
 
-/// A member of the quorum: who it is, where it answers, and which directory holds its vote. Raft never sees it change.
+/// A quorum member: its id, its address, and the directory that holds its vote. Raft never sees it change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voter {
     /// `host:port` of its internal port.
@@ -81,22 +81,22 @@ impl Voter {
     }
 }
 
-/// The id by which Raft knows the controller on this directory. One that returned without its log would vote without
-/// its memory, and elect itself by lists of voters from the past: so a disk that is formatted anew is another member.
-/// The top bit keeps these ids apart from node ids, by which commit b4c8e7f names its voters.
+/// The Raft id of the controller on this directory. A reformatted disk is a different member, because a controller that
+/// returned without its log would have forgotten its votes and could elect itself with an outdated voter set. The top
+/// bit separates these ids from node ids, which commit b4c8e7f uses as Raft ids.
 pub(crate) fn raft_id_of(directory: DirectoryId) -> u64 {
     let (high, low) = directory.0.as_u64_pair();
     (high ^ low) | (1 << 63)
 }
 
-/// An id by which Raft has not known the controller on this directory yet, whose last one was `last`. It gets one where its
-/// quorum is recovered: the old quorum's messages are not for it any more.
+/// An unused Raft id for the controller on this directory, whose previous id was `last`. Quorum recovery assigns one so
+/// that messages from the old quorum no longer address this controller.
 pub(crate) fn next_raft_id(last: Option<u64>, directory: DirectoryId) -> u64 {
     let first = raft_id_of(directory);
     last.map_or(first, |last| last.wrapping_add(1) | (1 << 63))
 }
 
-/// Whether Raft may know the controller on this directory by the id.
+/// Whether `raft_id` can belong to the controller on this directory.
 pub(crate) fn is_raft_id_of(raft_id: u64, directory: DirectoryId) -> bool {
     const MOST_RECOVERIES: u64 = 1 << 12;
     let since_first = raft_id.wrapping_sub(raft_id_of(directory)) & !(1 << 63);
