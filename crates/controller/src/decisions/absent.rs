@@ -1,29 +1,29 @@
-//! What stands in a partition's record for a log directory that its broker does not have: the replica's place is
-//! kept until the directory is back.
+//! Placeholder directory ids. In a partition's record, a placeholder represents a log directory that the broker does
+//! not have, and reserves the replica's assignment until the directory returns.
 //!
-//! Such an id names the directory, and the broker epoch under which it was last in use: a copy from the past has the
-//! directory's id too, and is not what is waited for. No directory ever has such an id, so to every node, older ones
-//! too, it is a directory that is not online: nobody is elected from there, and nothing is built anew.
+//! A placeholder encodes the directory and the broker epoch in which it was last used, because a stale copy has the
+//! same directory id and must not be accepted. No real directory has such an id, so every node, including older
+//! releases, treats it as offline: the replica is neither elected nor rebuilt.
 //!
 //! ```text
 //! bytes   0..6                    6..8                                  8..16
 //!         broker epoch, all       F0 F0: missing, and to be replaced    the last half of
-//!         ones: not known         F0 F1: on a disk that may be mended   the directory's id
+//!         ones: unknown           F0 F1: on a possibly repairable disk  the directory's id
 //! ```
 
 use protocol::{BrokerEpoch, DirectoryId};
 use uuid::Uuid;
 
-/// Where random ids have their version, 4.
+/// The position at which random UUIDs store their version, 4.
 const TAG_AT: u32 = 64;
 const TAG: u128 = 0xF0F0;
 const MAY_BE_MENDED: u128 = 1;
 const EPOCH_AT: u32 = 80;
-/// In the place of an epoch: the directory is waited for in whatever state.
+/// The epoch value that accepts the directory regardless of its epoch.
 const NOT_KNOWN: u64 = (1 << 48) - 1;
 
-/// Stands for the directory, as it was left under `epoch` where that is known. The id of an absent one stays what it
-/// is.
+/// The placeholder for `directory` as it was left in `epoch`, if that is known. An existing placeholder keeps its
+/// directory and epoch.
 pub(super) fn absent(directory: DirectoryId, epoch: Option<BrokerEpoch>) -> DirectoryId {
     if is_absent(directory) {
         return DirectoryId(Uuid::from_u128(
@@ -35,28 +35,28 @@ pub(super) fn absent(directory: DirectoryId, epoch: Option<BrokerEpoch>) -> Dire
     DirectoryId(Uuid::from_u128(id))
 }
 
-/// As [`absent`], while the broker has a disk that it cannot use: the directory may be there.
+/// Like [`absent`], but for a broker with an unusable disk, which may hold the directory.
 pub(super) fn unusable(directory: DirectoryId, epoch: Option<BrokerEpoch>) -> DirectoryId {
     let id = absent(directory, epoch).0.as_u128() | MAY_BE_MENDED << TAG_AT;
     DirectoryId(Uuid::from_u128(id))
 }
 
-/// Whether the id stands for a directory that is not there.
+/// Whether the id is a placeholder for a missing directory.
 pub(super) fn is_absent(id: DirectoryId) -> bool {
     id.0.as_u128() >> TAG_AT & 0xFFFF & !MAY_BE_MENDED == TAG
 }
 
-/// Whether the replica is to be built anew elsewhere as soon as there is somebody to copy from.
+/// Whether the replica should be rebuilt elsewhere as soon as the partition has a leader to copy from.
 pub(super) fn is_to_be_replaced(id: DirectoryId) -> bool {
     id.0.as_u128() >> TAG_AT & 0xFFFF == TAG
 }
 
-/// Whether `id` stands for this directory, in whatever state.
+/// Whether `id` is a placeholder for `directory`, with any epoch.
 pub(super) fn stands_for(id: DirectoryId, directory: DirectoryId) -> bool {
     is_absent(id) && half(id) == half(directory)
 }
 
-/// The broker epoch under which the directory was last in use that `id` stands for.
+/// The broker epoch in which the placeholder's directory was last used.
 pub(super) fn last_epoch(id: DirectoryId) -> Option<BrokerEpoch> {
     let epoch = u64::try_from(id.0.as_u128() >> EPOCH_AT).ok();
     let epoch = epoch.filter(|&epoch| epoch != NOT_KNOWN)?;

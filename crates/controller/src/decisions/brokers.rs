@@ -27,7 +27,7 @@ use super::{
 /// A broker's registration, new or confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Registered {
-    /// Who.
+    /// The broker's id.
     pub broker: BrokerId,
     /// The epoch that the incarnation carries from now on.
     pub epoch: BrokerEpoch,
@@ -37,25 +37,25 @@ pub struct Registered {
 
 /// Registers the sender of `request`.
 ///
-/// A new incarnation gets an epoch (`next_epoch`, the offset its entry will have, or more) and starts
-/// fenced. The same records fence the old incarnation: every partition it led gets another leader or
-/// none, with a new leader epoch, at replication factor 1 too.
+/// A new incarnation gets an epoch (at least `next_epoch`, the offset of its entry) and starts fenced. The same records
+/// fence the old incarnation: every partition it led gets another leader or none, with a new leader epoch, even at
+/// replication factor 1.
 ///
-/// A replica whose directory is not there, or is a copy from the past (`found_directories`), leaves ISR and ELR and
-/// is built anew where somebody else leads. Where nobody can, its place is kept, and the partition is offline until
-/// the directory is back or an operator gives it up (an unclean election): led by what is there, be it an empty disk
-/// or yesterday's backup, it would lose for good what the right directory still has, and what other replicas have
-/// beyond the copy would be cut. While some directory of the broker cannot be used, one that is missing may be
-/// there: its replicas keep their places whoever leads, and lead nothing (KIP-858).
+/// A replica whose directory is missing or is a stale copy (`found_directories`) leaves the ISR and ELR, and is rebuilt
+/// if another replica can lead. If none can, it keeps its assignment, and the partition stays offline until the
+/// directory returns or an operator runs an unclean election. Electing an empty disk or a backup would permanently lose
+/// the records in the real directory and truncate other replicas to the copy. While the broker has an unusable
+/// directory, a missing one may be on that disk, so its replicas keep their assignments and are not elected, whether or
+/// not the partition has a leader (KIP-858).
 ///
-/// A replica whose acknowledged records were in a page cache that is gone leaves ISR and ELR too; a damaged one
-/// does where another member lives that can replace it.
+/// A replica whose acknowledged records were in a lost page cache also leaves the ISR and ELR. So does a damaged
+/// replica, if another registered member can replace it.
 ///
-/// A broker whose binary does not know a finalized feature level is refused: it would misread the metadata log.
+/// A broker whose binary does not support a finalized feature level is rejected, because it would misread the metadata
+/// log.
 ///
-/// An incarnation that is registered already keeps its epoch and its leaderships.
-/// `connected_elsewhere` says that another incarnation of this id has a live session: two processes
-/// with one id, of which the newcomer is refused.
+/// An incarnation that is already registered keeps its epoch and its leaderships. `connected_elsewhere` means that
+/// another incarnation with this broker id has a live session, in which case the new process is rejected.
 pub fn register(
     view: View<'_>,
     request: &Register,
@@ -147,7 +147,7 @@ fn registration(request: &Register, epoch: BrokerEpoch) -> Result<BrokerRegistra
     .map_err(RegisterError::Malformed)
 }
 
-/// What the broker's own configuration says of flushing, which nobody else knows.
+/// The broker's static flush configuration, which is not in the metadata.
 fn static_flush(request: &Register) -> BTreeMap<String, String> {
     let set = (request.static_flush_messages != 0).then(|| request.static_flush_messages.to_string());
     set.map(|value| ("log.flush.interval.messages".to_owned(), value))
@@ -190,20 +190,20 @@ pub fn fence(view: View<'_>, broker: BrokerId) -> Outcome<()> {
     }
 }
 
-/// Lets a broker that has caught up take part again: it becomes the leader of what nobody else could
-/// lead. One that is shutting down stays fenced.
+/// Unfences a broker that has caught up, and elects it for leaderless partitions that it can lead. A broker in
+/// controlled shutdown stays fenced.
 pub fn unfence(view: View<'_>, broker: BrokerId, epoch: BrokerEpoch) -> Result<Outcome<()>, BrokerError> {
     let registration = view.incarnation(broker, epoch)?;
     if !registration.fenced || registration.in_controlled_shutdown {
         return Ok(Outcome::unchanged(()));
     }
     let mut made = vec![change_record(registration, Some(false), None)];
-    // Only this broker can change what there is to elect: whoever else could lead, would.
+    // This broker is the only new candidate. Any other would already be the leader.
     made.extend(partitions_of(view, broker).filter_map(|tp| {
         let change = PartitionChange::of(view, tp)?;
         let partition = change.old();
         let (leader, directory) = (partition.leader, partition.directory_of(broker));
-        // Where somebody leads already, a replica whose directory was waited for begins anew.
+        // If the partition has a leader, only a replica with a missing directory changes: it is rebuilt.
         if leader.is_some() && !directory.is_some_and(is_to_be_replaced) {
             return None;
         }
@@ -215,8 +215,8 @@ pub fn unfence(view: View<'_>, broker: BrokerId, epoch: BrokerEpoch) -> Result<O
     })
 }
 
-/// Moves every leadership of the broker away and takes it out of every in-sync set (KIP-841), so that
-/// it can end without anybody noticing.
+/// Moves all leaderships off the broker and removes it from every ISR (KIP-841), so that it can stop without
+/// disruption.
 pub fn begin_controlled_shutdown(
     view: View<'_>,
     broker: BrokerId,
@@ -250,8 +250,8 @@ pub fn may_shut_down(image: &ClusterImage, broker: BrokerId) -> bool {
         })
 }
 
-/// Forgets a broker. Its replicas stay where they are, without it; should it come back, what counts of them has to
-/// be as it is now.
+/// Unregisters a broker. Its replicas stay assigned to it. If it returns, those in an ISR or ELR count only if their
+/// directories are still as they are now.
 pub fn unregister(view: View<'_>, broker: BrokerId) -> Result<Outcome<()>, BrokerError> {
     let registration = view
         .image
@@ -272,7 +272,7 @@ pub fn unregister(view: View<'_>, broker: BrokerId) -> Result<Outcome<()>, Broke
     };
     let mut made: Vec<_> = partitions_of(view, broker).filter_map(leaves).collect();
     if is_drained(view.image, broker) {
-        // Whoever has the id next begins like any other.
+        // The next broker with this id must not inherit the drained state.
         made.push(drained_record(broker, None));
     }
     made.push(records::record(Record::UnregisterBroker(

@@ -1,4 +1,4 @@
-//! What time it is, by most of the cluster's clocks: brokers delete nothing by a clock that is ahead of that.
+//! The cluster time, as agreed by a majority of clocks. Brokers delete no data based on a clock that is ahead of it.
 
 use std::collections::BTreeMap;
 
@@ -7,39 +7,39 @@ use protocol::BrokerId;
 
 use super::Now;
 
-/// No clock that works says less: this software is younger. One that does was reset, and has no say.
+/// The earliest plausible time, which predates this software. A clock that reports less was reset and is ignored.
 const EARLIEST_MS: i64 = 1_735_689_600_000;
 
-/// Clocks of one machine differ by no more than heartbeats are late. Those of brokers on one host that differ by
-/// more are of several machines, whatever their addresses say.
+/// The most that clocks on one machine appear to differ, because of heartbeat delay. Brokers with the same host whose
+/// clocks differ by more count as separate machines.
 const SAME_CLOCK_MS: i64 = 2_000;
 
-/// How long what was agreed on is carried on before the clocks are compared anew.
+/// How long the agreed time is extrapolated before the clocks are compared again.
 const FRESH_MS: u64 = 200;
 
-/// The clocks of the brokers, as they told them in this controller epoch.
+/// The brokers' clocks, as reported in this controller epoch.
 ///
-/// The cluster's time is the latest that more than half of its clocks have reached. What follows from that:
+/// The cluster time is the latest time that more than half of the clocks have reached. As a result:
 ///
-/// - One machine's clock that is ahead moves nothing: another one has to be there too. With two machines the
-///   earlier clock counts, so that data is kept too long rather than not long enough.
-/// - One that is behind holds nothing up where there are three or more. One that was reset, to 1970 for example, is
-///   surely wrong and is left out.
-/// - Every registered broker has a clock. One that has not told it (down, or of an earlier release) has reached
-///   nothing: where half of them are silent, nobody knows the time. Brokers carry on what they heard before.
-/// - Brokers that share a machine share its clock, and have one voice.
-/// - Where that leaves a single clock, the active controller's is the second. It has no say beside several: it may
-///   run on the machine of one of them, which would have two voices.
+/// - One clock that is ahead has no effect unless another agrees. With two machines the earlier clock wins, so data is
+///   retained too long rather than deleted too early.
+/// - With three or more clocks, one that lags has no effect. A clock that was reset, for example to 1970, is ignored.
+/// - Every registered broker counts. One that has not reported its clock (it is down, or runs an older release) has
+///   reached no time, so the cluster time is unknown if half have not reported. Brokers then extrapolate the last time
+///   they received.
+/// - Brokers on one machine share its clock and have one vote.
+/// - If that leaves a single clock, the active controller's clock is the second. Otherwise it has no vote, because it
+///   may share a machine with a broker, which would then have two.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterClock {
-    /// By how much each clock is ahead of [`Now`]. A broker that has gone may be wrong later, but was not by going.
+    /// How far each broker's clock is ahead of [`Now`]. The last value is kept when a broker goes down.
     ahead_ms: BTreeMap<BrokerId, i64>,
-    /// What was agreed on, likewise, and when.
+    /// When the time was last agreed, and how far it was ahead of [`Now`].
     agreed: Option<(Now, Option<i64>)>,
 }
 
 impl ClusterClock {
-    /// A broker told its clock, in milliseconds since 1970. One that does not tell it says 0.
+    /// Records a broker's clock, in milliseconds since the Unix epoch. 0 means that the broker does not report it.
     pub fn told(&mut self, broker: BrokerId, wall_clock_ms: i64, now: Now) {
         let ahead_ms = wall_clock_ms.saturating_sub_unsigned(now.0);
         let before = if wall_clock_ms > 0 {
@@ -53,8 +53,8 @@ impl ClusterClock {
         }
     }
 
-    /// What most of the clocks say, in milliseconds since 1970; `None` where that is not known. `image` says which
-    /// brokers there are, `controller_ms` what the controller's own clock says.
+    /// The cluster time in milliseconds since the Unix epoch, or `None` if it is unknown. `image` supplies the
+    /// registered brokers, and `controller_ms` is the controller's own clock.
     pub fn agreed_ms(&mut self, image: &ClusterImage, controller_ms: i64, now: Now) -> Option<i64> {
         let fresh = |&(at, _): &(Now, Option<i64>)| now < at.plus(FRESH_MS);
         let ahead_ms = match self.agreed.filter(fresh) {
@@ -103,12 +103,12 @@ fn most_say<'a>(clocks: impl Iterator<Item = (&'a str, Option<i64>)>, controller
             alone.min(controller_ms)
         });
     }
-    // The latest first; who is silent comes last.
+    // Latest first. Brokers that have not reported come last.
     voices.sort_unstable_by(|one, other| other.cmp(one));
     voices.get(voices.len() / 2).copied().flatten()
 }
 
-/// One voice where the clocks of a host agree, and one for each that is silent.
+/// The votes of one host: one for all reported clocks if they agree, plus one for each broker that has not reported.
 fn voices_of_host(mut clocks: Vec<Option<i64>>) -> Vec<Option<i64>> {
     clocks.sort_unstable();
     let silent = clocks.iter().filter(|clock| clock.is_none()).count();

@@ -1,36 +1,36 @@
-//! What a registration says of the broker's log directories, beside what is known of them: which are there, and
-//! which of those are as they were left.
+//! Compares the log directories in a broker's registration with the metadata, to find which are present and which of
+//! those are up to date.
 //!
-//! Each directory knows under which broker epoch it was last in use. One that knows an older epoch than the last
-//! registration's is a copy from the past: a backup, or a machine's snapshot. Three kinds look alike and are none:
-//! - *The last process died before it noted its epoch.* Before it registered it had left its incarnation's id.
-//! - *The last process was of a version that notes no epochs* (commit b4c8e7f, after a rollback). A registration
-//!   says in its version whether its process does: [`NOTES_EPOCHS`].
-//! - *The directory was missing at the last registration.* Then [`absent`] stands for it in the records of its
-//!   partitions, and names the epoch that it should know.
+//! Each directory records the broker epoch in which it was last used. A directory with an older epoch than the last
+//! registration is a stale copy, such as a backup or a machine snapshot. Three cases look stale but are not:
+//! - *The last process died before it recorded its epoch.* It had written its incarnation id before it registered.
+//! - *The last process ran a version that records no epochs* (commit b4c8e7f, after a rollback). A registration's
+//!   version shows whether its process records them: [`NOTES_EPOCHS`].
+//! - *The directory was missing at the last registration.* Its partitions' records then hold an [`absent`] placeholder,
+//!   which names the expected epoch.
 
 use metadata::BrokerRegistration;
 use protocol::{BrokerEpoch, DirectoryId, grpc::v1::Register};
 
 use super::absent::{absent, is_absent, last_epoch, stands_for, unusable};
 
-/// Follows the version of a broker that notes its epoch in every log directory, as build metadata does.
+/// The version suffix, in build metadata form, of a broker that records its epoch in every log directory.
 const NOTES_EPOCHS: &str = "+dir-epochs";
 
 /// Where a replica's log can be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReplicaLocation {
-    /// In this directory; it is there as it was left.
+    /// In this directory, which is present and up to date.
     Known(DirectoryId),
-    /// Nobody has said it yet.
+    /// No directory is assigned yet.
     Unassigned,
-    /// Perhaps on a disk that the broker cannot use at the moment (KIP-858); this stands for the directory.
+    /// Possibly on a disk that the broker cannot use at the moment (KIP-858). The id is a placeholder.
     Unusable(DirectoryId),
-    /// In a directory that is not there, or only as it was in the past.
+    /// In a directory that is missing, or present only as a stale copy.
     Absent {
-        /// What stands for it as long as it is waited for.
+        /// The placeholder to keep until the directory returns.
         kept_as: DirectoryId,
-        /// The copy from the past: the replica can be built anew on what it holds.
+        /// The stale copy, if any. The replica can be rebuilt on top of its contents.
         instead: Option<DirectoryId>,
     },
 }
@@ -38,24 +38,24 @@ pub(super) enum ReplicaLocation {
 /// A log directory that the broker has.
 struct ReportedDirectory {
     id: DirectoryId,
-    /// Under which it was last in use.
+    /// The broker epoch in which it was last used.
     epoch: Option<BrokerEpoch>,
     /// A later process may have registered without noting its epoch.
     is_in_doubt: bool,
-    /// It is not as the last registered process left it.
+    /// Whether it is a stale copy, older than what the last registered process left.
     is_copy: bool,
 }
 
 /// The log directories of a broker that registers.
 pub(super) struct Directories {
     found: Vec<ReportedDirectory>,
-    /// The epoch of the last registration, where its process notes epochs.
+    /// The epoch of the last registration, if its process records epochs.
     last: Option<BrokerEpoch>,
     some_are_unusable: bool,
 }
 
 impl Directories {
-    /// As `request` tells of them; `known` is the registration before, `registration` the one to come.
+    /// Reads the directories from `request`. `known` is the previous registration and `registration` the new one.
     pub(super) fn of(
         request: &Register,
         registration: &BrokerRegistration,
@@ -88,7 +88,7 @@ impl Directories {
         }
     }
 
-    /// Where the log is of a replica that the metadata has in `assigned`.
+    /// Locates the log of a replica that the metadata assigns to the directory `assigned`.
     pub(super) fn place(&self, assigned: DirectoryId) -> ReplicaLocation {
         if assigned.is_zero() {
             return if self.found.is_empty() {
@@ -110,7 +110,7 @@ impl Directories {
 }
 
 impl ReportedDirectory {
-    /// Whether it is what the metadata means that has a replica in `assigned`.
+    /// Whether this directory is in the state that the metadata expects for a replica in `assigned`.
     fn is_as_left(&self, assigned: DirectoryId) -> bool {
         if is_absent(assigned) {
             let wanted = last_epoch(assigned);
@@ -121,7 +121,7 @@ impl ReportedDirectory {
     }
 }
 
-/// Stands for the directory of a registered broker, as it is at the moment.
+/// The placeholder for a registered broker's directory in its current state.
 pub(super) fn as_left(broker: &BrokerRegistration, directory: DirectoryId) -> DirectoryId {
     if directory.is_zero() {
         return directory;

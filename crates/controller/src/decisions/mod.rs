@@ -1,17 +1,17 @@
-//! What the active controller decides, as pure functions of the cluster image.
+//! The active controller's decisions, as pure functions of the cluster image.
 //!
-//! No clock, socket, file or randomness: the time, seeds and fresh ids are arguments. That makes every
-//! decision testable by the million, and the same in a simulation as in production.
+//! They use no clock, socket, file or randomness: the time, seeds and new ids are arguments. That makes them cheap to
+//! test, and identical in simulation and production.
 //!
-//! Rules for whoever calls them:
-//! 1. A decision sees the *speculative* image: the committed one with every record in flight. After a
-//!    decision its records are folded in ([`ClusterImage::speculate`]) before the next one is made.
-//! 2. The records of one [`Outcome`] become visible together: they go into one entry, or between a
-//!    begin and an end record where they do not fit.
-//! 3. A reply waits until the entry with its records is committed; an outcome without records waits for
-//!    what was in flight when it was decided, because it rests on that.
-//! 4. A controller that is deposed drops its speculation and answers nothing but `NOT_CONTROLLER`. What
-//!    it had proposed has an unknown outcome and is never proposed again from the same decision.
+//! Rules for callers:
+//! 1. A decision sees the *speculative* image: the committed image plus every record in flight. Its records are added
+//!    to that image ([`ClusterImage::speculate`]) before the next decision is made.
+//! 2. The records of one [`Outcome`] become visible atomically. They go into one entry or, if they do not fit, between
+//!    a begin record and an end record.
+//! 3. A response waits until the entry with its records is committed. An outcome without records waits for the records
+//!    that were in flight when it was decided, because it depends on them.
+//! 4. A controller that loses leadership drops its speculative image and responds only with `NOT_CONTROLLER`. Its
+//!    in-flight proposals have an unknown outcome and are never proposed again from the same decision.
 //! 5. Only [`ClusterImage::apply`] changes an image. A decision never does.
 
 mod absent;
@@ -78,20 +78,20 @@ use std::sync::Arc;
 use metadata::{BrokerRegistration, ClusterImage, configs::NodeDefaults};
 use protocol::{BrokerEpoch, BrokerId, grpc::v1::MetadataRecord};
 
-/// What a decision rests on.
+/// The inputs of a decision.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
     /// The speculative image.
     pub image: &'a ClusterImage,
     /// The deciding node's own configuration, which gives topics their defaults.
     pub defaults: &'a NodeDefaults,
-    /// What brokers have room for.
+    /// The brokers' replica limits.
     pub replica_limits: &'a ReplicaLimits,
     /// Replica sizes and free disk space.
     pub disks: &'a DiskUsage,
 }
 
-/// What was decided: the records to commit, and what to answer once they are.
+/// The result of a decision: the records to commit, and the response to send once they are committed.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use = "records that are dropped were decided and never happen"]
 pub struct Outcome<R> {

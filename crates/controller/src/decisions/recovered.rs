@@ -4,10 +4,10 @@ use protocol::{BrokerEpoch, BrokerId, TopicPartition};
 
 use super::{BrokerError, Outcome, View, partition_change::PartitionChange};
 
-/// Elects the broker where nobody leads and its replica, which had failed, can be used again: whoever else could lead
-/// would do so already. That it is eligible still is for the election to say, as for a broker that is unfenced; a
-/// replica that may lack acknowledged records is in no ELR. Where somebody leads, the replica follows and joins the
-/// ISR by itself.
+/// Elects the broker for leaderless partitions whose failed replica on it is usable again. Any other candidate would
+/// already be the leader. The election checks eligibility as it does when a broker is unfenced, and a replica that may
+/// lack acknowledged records is not in the ELR. If the partition has a leader, the replica follows it and rejoins the
+/// ISR normally.
 pub fn recover_replicas(
     view: View<'_>,
     broker: BrokerId,

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use metadata::ClusterImage;
 use protocol::{BrokerEpoch, BrokerId, IncarnationId, Offset};
 
-/// A moment on a clock that never goes back, in milliseconds since any one beginning.
+/// A monotonic timestamp, in milliseconds since an arbitrary start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Now(pub u64);
 
@@ -36,21 +36,21 @@ impl Now {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub u64);
 
-/// What the controller shall do.
+/// An action for the controller to take.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionAction {
-    /// Ask the broker's internal port who answers, and report it with [`SessionTracker::probe_result`].
+    /// Probe the broker's internal port for its identity, and pass the result to [`SessionTracker::probe_result`].
     Probe {
-        /// Whom.
+        /// The broker to probe.
         broker: BrokerId,
         /// `host:port` of its internal port.
         address: String,
-        /// The incarnation that is looked for.
+        /// The expected incarnation.
         incarnation: IncarnationId,
         /// Its session that broke, or that it has not opened yet.
         session: SessionId,
     },
-    /// Fence the broker and end its session, where it has one: a broker that is alive opens another.
+    /// Fence the broker and end its session, if it has one. A live broker then opens a new session.
     Fence(BrokerId),
     /// Unfence the broker: it has caught up.
     Unfence(BrokerId, BrokerEpoch),
@@ -63,13 +63,13 @@ pub enum ProbeResult {
     Refused,
     /// Another process answered.
     OtherIncarnation,
-    /// The process that is looked for answered: it will open a session.
+    /// The expected process responded, so it will open a session.
     Alive,
-    /// Nothing came back.
+    /// There was no response.
     Silent,
 }
 
-/// A heartbeat of a session that is over: its stream must be ended.
+/// The error for a heartbeat on a session that has ended. Its stream must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the session is over")]
 pub struct SessionEnded;
@@ -77,13 +77,13 @@ pub struct SessionEnded;
 /// How long after an unsuccessful probe the next one follows, in milliseconds.
 const PROBE_INTERVAL_MS: u64 = 100;
 
-/// How long a new controller waits before it probes the brokers that have not come by themselves, in
-/// milliseconds. A live one finds it within a fraction of that, so that a change of controllers alone
-/// costs no probes; a dead one costs its partitions this long.
+/// How long a new controller waits before it probes brokers that have not connected, in milliseconds. A live broker
+/// connects well within this time, so a controller failover alone causes no probes. The partitions of a dead broker
+/// stay unavailable for this long.
 pub(super) const GRACE_MS: u64 = 500;
 
-/// Probes that are under way at once; the next ones wait, whoever is due longest first. One of silence
-/// takes half a second, so that within a session timeout some two hundred silent brokers get their turn.
+/// The maximum number of concurrent probes. Further probes wait, longest overdue first. A probe without a response
+/// takes half a second, so about 200 unresponsive brokers can be probed within a session timeout.
 pub(super) const PROBES_AT_ONCE: usize = 32;
 
 /// The sessions of one controller epoch.
@@ -96,7 +96,7 @@ pub struct SessionTracker {
 
 #[derive(Clone, Debug)]
 struct Broker {
-    /// When it is fenced if nothing is heard of it.
+    /// When the broker is fenced unless a heartbeat arrives.
     deadline: Now,
     /// Its session; in a new controller's tracker the one that it is expected to open.
     session: SessionId,
@@ -113,7 +113,7 @@ enum State {
         catch_up_to: Offset,
         applied: Option<Offset>,
     },
-    /// Its session ended without goodbye, or it has not opened one with this controller yet.
+    /// Its stream ended without a clean shutdown, or it has not opened a session with this controller yet.
     Away { probe: Probe },
 }
 
@@ -124,14 +124,13 @@ enum Probe {
 }
 
 impl SessionTracker {
-    /// Begins a controller epoch at `now` with the image of its claim: every unfenced broker has a full
-    /// session timeout to open a session. One that has not after a short grace is probed: where its process
-    /// is dead there is nothing to wait for.
+    /// Starts a controller epoch at `now`, from the image at its claim. Every unfenced broker has a full session
+    /// timeout to open a session. A broker that has not done so after a short grace period is probed, so that a dead
+    /// process is fenced early.
     pub fn new(session_timeout_ms: u64, image: &ClusterImage, now: Now) -> Self {
         let mut tracker = Self {
             session_timeout_ms,
-            // A process may be the active controller more than once: what it heard of an earlier epoch's
-            // sessions must mean nothing to this one's.
+            // A process may become the active controller more than once, so session ids must differ between epochs.
             next_session: u64::from(image.epoch.get().unsigned_abs()) << 32,
             brokers: BTreeMap::new(),
         };
@@ -204,7 +203,7 @@ impl SessionTracker {
         Ok(action.into_iter().collect())
     }
 
-    /// A session's stream ended. The end of one that is over already means nothing.
+    /// Handles the end of a session's stream. It does not affect a session that has already ended.
     pub fn disconnected(&mut self, broker: BrokerId, id: SessionId, now: Now) -> Vec<SessionAction> {
         let Some(entry) = self.of_session(broker, id) else {
             return Vec::new();
@@ -218,8 +217,8 @@ impl SessionTracker {
         self.probe_due(now)
     }
 
-    /// What a probe found. Of a session that is over it means nothing: the broker has opened another one
-    /// since, or is fenced already.
+    /// Handles a probe result. It is ignored if the session has ended, because the broker has since opened another or
+    /// is already fenced.
     pub fn probe_result(
         &mut self,
         broker: BrokerId,
@@ -243,7 +242,7 @@ impl SessionTracker {
         }
     }
 
-    /// The time moved on.
+    /// Fences brokers whose sessions have timed out, and starts the probes that are due.
     pub fn tick(&mut self, now: Now) -> Vec<SessionAction> {
         let mut actions = Vec::new();
         self.brokers.retain(|&broker, entry| {
@@ -259,7 +258,7 @@ impl SessionTracker {
 
     /// When [`Self::tick`] has something to do next.
     pub fn next_deadline(&self) -> Option<Now> {
-        // Who waits for a free probe is due when one of those under way has ended.
+        // A probe that waits for a free slot becomes due when a running probe ends.
         let probes_wait = self.probes_under_way() >= PROBES_AT_ONCE;
         let entries = self.brokers.values();
         entries
@@ -272,7 +271,7 @@ impl SessionTracker {
             .min()
     }
 
-    /// Ends whatever is known of a broker: it was unregistered, or said goodbye.
+    /// Removes a broker that was unregistered or shut down cleanly.
     pub fn forget(&mut self, broker: BrokerId) {
         self.brokers.remove(&broker);
     }
