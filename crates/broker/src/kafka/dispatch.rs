@@ -1,4 +1,4 @@
-//! From a frame to a handler. No request is interpreted here.
+//! Routes a frame to its handler, without interpreting the request.
 
 use std::pin::Pin;
 
@@ -15,7 +15,7 @@ use super::{
     request::EncodeError,
 };
 
-/// Why a request is not answered: the connection is closed, as Kafka does.
+/// An error that closes the connection without a response, as in Kafka.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refused {
     /// The guard found a length or count that does not fit the frame.
@@ -32,28 +32,28 @@ pub(crate) enum Refused {
         /// The client's version.
         version: i16,
     },
-    /// The codec could not read what the guard let pass.
+    /// The request passed the guard, but the codec could not decode it.
     #[error("{key:?} version {version} cannot be decoded: {reason}")]
     Undecodable {
         /// Which API.
         key: ApiKey,
         /// Which version.
         version: i16,
-        /// What the codec said.
+        /// The codec's error message.
         reason: String,
     },
-    /// The answer could not be written.
+    /// The response could not be encoded.
     #[error(transparent)]
     Encode(#[from] EncodeError),
-    /// A produce request without acknowledgement failed: closing is the only way to tell.
+    /// A produce request with acks=0 failed. Closing the connection is the only way to notify the client.
     #[error("produce with acks=0 failed: {0}")]
     Unacknowledged(protocol::ErrorCode),
 }
 
-/// A request that is being started: what comes out is worked on from then on.
+/// The ordered first phase of a request. It resolves to the future that produces the response.
 pub(crate) type Starting = Pin<Box<dyn Future<Output = Result<Pending, Refused>> + Send>>;
 
-/// An answer that is being worked on. `None`: the request has no answer (acks=0).
+/// A pending response. It resolves to `None` if the request has no response (acks=0).
 pub(crate) type Pending = Pin<Box<dyn Future<Output = Result<Option<Answer>, Refused>> + Send>>;
 
 /// A frame whose header was read and whose body the guard has passed.
@@ -71,9 +71,9 @@ pub(crate) struct Checked {
 pub(crate) enum Classified {
     /// A request for a handler.
     Request(Checked),
-    /// An ApiVersions version that is not known: answered without reading its body.
+    /// An ApiVersions request in an unsupported version. The broker responds without reading its body.
     UnknownApiVersions {
-        /// Echoed in the answer.
+        /// Echoed in the response.
         correlation_id: i32,
     },
 }
@@ -116,13 +116,13 @@ pub(crate) fn classify(frame: &Bytes) -> Result<Classified, Refused> {
     }))
 }
 
-/// Starts what answers a request. For Produce the appends are enqueued when the starting is over, so requests that are
-/// started one after the other append in that order; everything else happens when the answer is polled.
+/// Starts a request's handler. For Produce, the appends are queued by the time the returned future resolves, so they
+/// follow request order. All other work happens when the pending response is polled.
 pub(crate) fn begin(api: &Api, request: Request, body: Bytes) -> Result<Starting, Refused> {
     (api.begin)(request, body)
 }
 
-/// What need not keep an order: it begins when its answer is polled.
+/// Wraps a handler that needs no ordering. Its work begins when the response is polled.
 pub(crate) fn started(
     answer: impl Future<Output = Result<Option<Answer>, Refused>> + Send + 'static,
 ) -> Starting {
@@ -142,7 +142,7 @@ pub(crate) fn decode_as<M: Decodable>(key: ApiKey, version: i16, mut body: Bytes
     })
 }
 
-/// Has `handle` answer the decoded request.
+/// Decodes the request, runs `handle` and encodes its response.
 pub(crate) fn run<M, R, F, Fut>(request: Request, body: Bytes, handle: F) -> Result<Starting, Refused>
 where
     M: Decodable,

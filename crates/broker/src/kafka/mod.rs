@@ -1,8 +1,8 @@
-//! The Kafka protocol on the client port: frames in, answers out, in order.
+//! The Kafka wire protocol on the client port. Responses are sent in request order.
 //!
-//! A connection ([`connection`]) is one task. It cuts frames (`frame`, `frames`), lets the guard check them,
-//! and hands each request to its handler (`dispatch`); there is one file per API in `handlers`,
-//! and the table of what is served ([`api`]) is all that ApiVersions knows.
+//! Each [`connection`] is one task. It splits the stream into frames (`frame`, `frames`), validates them with the
+//! protocol guard, and passes each request to its handler (`dispatch`). `handlers` has one file per API. ApiVersions
+//! responses are built from the table in [`api`].
 
 mod admin;
 mod answer_writer;

@@ -1,14 +1,14 @@
-//! Batches of idempotent producers that one connection was told to send again.
+//! Tracks, per connection, the batches of idempotent producers that failed with a retriable error.
 //!
-//! A producer has up to five batches on their way. Where one is refused for a reason that passes, and the reason has
-//! passed when the next one arrives, the log finds a gap in the sequence. That must not be the answer:
+//! A producer has up to five batches in flight. If one is rejected for a transient reason that clears before the next
+//! one arrives, the log sees a sequence gap. Leaving that batch to the log is unsafe:
 //!
-//! - librdkafka answers `OUT_OF_ORDER_SEQUENCE_NUMBER` with a new epoch, on all its partitions. A batch whose
-//!   acknowledgement it still lacks is then written a second time.
-//! - A log that does not know the producer yet sees no gap and takes the second batch, and refuses the first for ever.
+//! - librdkafka handles `OUT_OF_ORDER_SEQUENCE_NUMBER` by bumping its epoch on all partitions. Any batch that is still
+//!   unacknowledged is then written twice.
+//! - A log with no state for the producer sees no gap. It accepts the second batch and rejects the first permanently.
 //!
-//! So the batch that follows a refused one gets the same refusal. Each refusal is passed on once: whatever the client
-//! sends again is judged by the log.
+//! The batch after a rejected one therefore gets the same error. Each error is propagated once, and retried batches are
+//! validated by the log.
 
 use std::{
     collections::HashMap,
@@ -21,10 +21,12 @@ use tokio::time::Instant;
 
 use super::topic_ref::TopicRef;
 
-/// What was on its way at the last refusal has arrived by then: clients' default `request.timeout.ms`.
+/// How long errors are kept after the last rejection. In-flight batches arrive within this time, which is the clients'
+/// default `request.timeout.ms`.
 const KEPT_FOR: Duration = Duration::from_secs(30);
 
-/// One for each partition that a producer writes to at this broker is enough. Beyond them, the log's answer stands.
+/// The maximum number of tracked errors. One per partition that the producer writes to is enough. Beyond the limit, the
+/// log's result is returned unchanged.
 const MOST: usize = 4096;
 
 /// A sequence number of one producer epoch in one partition, hashed, since topics' names may be long. A collision costs
@@ -59,10 +61,10 @@ impl Sequences {
     }
 }
 
-/// The refusals of one connection whose next batch may still be on its way. Pure.
+/// One connection's rejections whose next batch may still be in flight. Performs no I/O.
 #[derive(Debug, Default)]
 pub(crate) struct RefusedBatches {
-    /// By where that next batch begins.
+    /// Keyed by the first sequence of the next batch.
     errors: HashMap<Position, ErrorCode>,
     last_refusal: Option<Instant>,
 }
@@ -74,15 +76,15 @@ impl RefusedBatches {
             *self = Self::default();
             return None;
         }
-        // It may be a refused one that is sent again.
+        // This may be a retry of a rejected batch.
         self.errors.remove(&batch.next);
         self.pass_on(batch, now)
     }
 
-    /// A batch was not appended, or not acknowledged: what its producer is told. To be called in the order of the batches.
+    /// Records that a batch failed and returns the error for its producer. Must be called in batch order.
     pub(crate) fn refuse(&mut self, batch: Sequences, error: ErrorCode, now: Instant) -> ErrorCode {
         match error {
-            // It was queued before the refusal of the one before it was known.
+            // The batch was queued before its predecessor's rejection was known.
             ErrorCode::OutOfOrderSequenceNumber => return self.pass_on(batch, now).unwrap_or(error),
             // Retriable by the protocol, but librdkafka gives such a batch up.
             ErrorCode::CorruptMessage => {}

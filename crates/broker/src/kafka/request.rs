@@ -1,4 +1,4 @@
-//! One request on its way to a handler, and the answer on its way back.
+//! The request context passed to handlers, and the encoded response.
 
 use std::sync::Arc;
 
@@ -16,29 +16,29 @@ use crate::service::Service;
 /// What a handler knows besides the decoded request.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
-    /// What its sender may ask of the broker.
+    /// The operations available to the sender.
     pub(crate) service: Service,
     /// The API.
     pub(crate) key: ApiKey,
     /// The API version that the client chose.
     pub(crate) version: i16,
-    /// Echoed in the answer.
+    /// Echoed in the response.
     pub(crate) correlation_id: i32,
     /// How its connection sends records.
     pub(crate) transfer: Transfer,
-    /// What its connection's producer was told to send again.
+    /// The connection's batches that failed with a retriable error.
     pub(crate) refused_batches: Arc<Mutex<RefusedBatches>>,
 }
 
-/// A whole answer as it goes to the socket, length prefix included. Record batches are chunks of
-/// their own: they are written from where they were read.
+/// An encoded response, including its length prefix. Record batches are separate chunks, so that they are written
+/// without another copy.
 #[derive(Debug, Default)]
 pub(crate) struct Answer {
     /// Pieces, in order.
     pub(crate) chunks: Vec<Bytes>,
     /// Records that are still in their files, in order, each with the index of the chunk that it goes before.
     pub(crate) files: Vec<(usize, FileRange)>,
-    /// Close the connection once the answer is written.
+    /// Whether to close the connection after writing the response.
     pub(crate) close: bool,
 }
 
@@ -50,18 +50,18 @@ impl Answer {
     }
 }
 
-/// An answer could not be written in the version that the client asked for: a bug in the handler.
+/// A response could not be encoded in the request's version. This is a bug in the handler.
 #[derive(Debug, thiserror::Error)]
 #[error("answer cannot be encoded in version {version}: {reason}")]
 pub(crate) struct EncodeError {
     /// The version that was asked for.
     pub(crate) version: i16,
-    /// What the codec said.
+    /// The codec's error message.
     pub(crate) reason: String,
 }
 
 impl Request {
-    /// The answer `message`, in the request's version.
+    /// Encodes `message` as the response, in the request's version.
     pub(crate) fn answer<M: Encodable + HeaderVersion>(&self, message: &M) -> Result<Answer, EncodeError> {
         encode(
             self.correlation_id,

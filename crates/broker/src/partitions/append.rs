@@ -1,4 +1,4 @@
-//! Appends what a client produced: looks the replica up, has the batch judged, and queues it.
+//! Appends a produced batch: looks up the replica, validates the batch and queues it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
     records::{RecordError, RecordRules},
 };
 
-/// How a client produces, as far as it decides what is taken.
+/// The properties of a produce request that determine which batches are accepted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Producing {
     pub(crate) acks: Acks,
@@ -33,7 +33,7 @@ pub(crate) struct Producing {
 pub(crate) struct Refusal {
     pub(crate) error: ErrorCode,
     pub(crate) message: String,
-    /// What is wrong with single records (KIP-467), by their index in the batch.
+    /// Errors of individual records (KIP-467), by index in the batch.
     pub(crate) faults: Vec<(i32, String)>,
 }
 
@@ -55,7 +55,7 @@ impl From<PartitionAppendError> for Refusal {
 
 impl From<DiskFullError> for Refusal {
     fn from(full: DiskFullError) -> Self {
-        // Clients ask for the leader anew and try again: it may be another one soon.
+        // Clients refresh their metadata and retry. Leadership may move to another broker soon.
         Self::new(ErrorCode::KafkaStorageError, full.to_string())
     }
 }
@@ -73,12 +73,12 @@ impl From<RecordError> for Refusal {
     }
 }
 
-/// A batch that may be appended, beside the partition that it is for.
+/// A validated batch and its target partition.
 #[derive(Debug)]
 pub(crate) struct Judged {
     replica: Arc<Partition>,
     append: ProduceAppend,
-    /// As the producer sent it.
+    /// The size of the batch as the producer sent it.
     bytes: u64,
     record_count: i32,
 }
@@ -93,7 +93,7 @@ impl Judged {
         self.replica.append_from(Origin::Client(permit), self.append)
     }
 
-    /// Who writes it in a transaction; `None` where it is part of none.
+    /// The producer id and epoch, or `None` if the batch is not transactional.
     pub(crate) fn transactional_producer(&self) -> Option<(ProducerId, ProducerEpoch)> {
         let header = BatchHeader::parse(&self.append.batches).ok()?;
         let producer_id = header.producer_id.filter(|_| header.is_transactional())?;
@@ -137,7 +137,7 @@ pub(crate) async fn judge(
         .replicas
         .partition(TopicPartition::new(topic.id, partition))
         .map_err(|error| Refusal::new(error, format!("{error}: {}-{partition}", topic.name)))?;
-    // Before the records are looked at: see `check_produce`.
+    // These checks precede record validation: see `check_produce`.
     replica.check_produce(producing.acks)?;
     replica.check_room()?;
     let settings = broker
@@ -165,7 +165,7 @@ pub(crate) async fn judge(
     })
 }
 
-/// By what the topic's records are judged.
+/// The validation rules for the topic's records.
 fn rules(broker: &BrokerContext, producing: Producing, settings: &TopicSettings) -> RecordRules {
     let millis = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
     RecordRules {

@@ -1,7 +1,7 @@
-//! Reads several partitions for one consumer, within one limit, and waits where there is too little.
+//! Fetches several partitions for one consumer within a shared size limit, and waits for `min_bytes`.
 //!
-//! What is there is read once. While the answer waits, only what has come since is read, and only in the partitions
-//! that have moved: to look through everything again at each append would cost the square of what is waited for.
+//! While a fetch waits, it reads only new records, and only from partitions that advanced. Rereading everything on each
+//! append would take quadratic time.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -14,10 +14,10 @@ use tokio::{sync::Notify, time::Instant};
 use crate::client_memory::{ClientMemory, Held, PAGE, SMALLEST_ANSWER};
 use crate::metric_names;
 
-/// Whatever consumers ask for, one answer carries no more than this (and one batch).
+/// The maximum response size, regardless of the consumer's limit. One batch may exceed it.
 pub(crate) const MAX_ANSWER: usize = 64 * 1024 * 1024;
 
-/// How long a read that waits may hold what it has, once memory is short.
+/// How long a waiting fetch may hold its buffers when memory is low.
 const HOLDING: Duration = Duration::from_secs(1);
 
 /// One partition to read.
@@ -28,7 +28,7 @@ pub(crate) struct Wanted {
     pub(crate) max_bytes: usize,
     pub(crate) current_leader_epoch: Option<LeaderEpoch>,
     pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
-    /// Who may answer.
+    /// Which replicas may serve the read.
     pub(crate) replicas: ReadFrom,
     pub(crate) transfer: Transfer,
 }
@@ -41,25 +41,25 @@ pub(crate) enum ReadFrom {
     Leader,
     /// Any that follows its leader (KIP-392).
     AnyReplica,
-    /// Another one, of which the consumer is told: no records from here.
+    /// The consumer is redirected to this preferred read replica and gets no records from this broker.
     Elsewhere(BrokerId),
 }
 
-/// What holds for all of them.
+/// Limits shared by all partitions of a fetch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) isolation: Isolation,
-    /// With fewer bytes the answer waits, until `wait_until`.
+    /// The fetch waits for this many bytes, until `wait_until`.
     pub(crate) min_bytes: usize,
     /// Bytes in all; a first batch is returned however large it is.
     pub(crate) max_bytes: usize,
-    /// `None`: the answer comes at once.
+    /// The deadline, or `None` to respond immediately.
     pub(crate) wait_until: Option<Instant>,
 }
 
-/// Reads each partition in the order given until the limit. Waits while there are fewer than `min_bytes`,
-/// unless one has something to say that should not wait. Who asks for nothing gets it at once. What was copied counts in
-/// `memory` for as long as the caller has it.
+/// Reads the partitions in order, up to the size limit. Waits for `min_bytes` unless a partition has an error, a
+/// diverging epoch or a redirect. An empty request returns immediately. Copied records count against `memory` until the
+/// caller drops them.
 pub(crate) async fn read(
     wanted: &[Wanted],
     limits: Limits,
@@ -70,7 +70,7 @@ pub(crate) async fn read(
     let is_sent_away = |wanted: &Wanted| matches!(wanted.replicas, ReadFrom::Elsewhere(_));
     let may_wait = min_bytes > 0 && !wanted.is_empty() && !wanted.iter().any(is_sent_away);
     let wait_until = limits.wait_until.filter(|_| may_wait);
-    // Listening begins before the first read: progress in between is not missed.
+    // Subscribe before the first read, so that no progress is missed.
     let wake = Arc::new(Wake::default());
     let listening: Vec<Subscription> = if wait_until.is_some() {
         let listener: Arc<dyn ProgressListener> = Arc::<Wake>::clone(&wake);
@@ -92,7 +92,7 @@ pub(crate) async fn read(
                 if look_again < until && !memory.is_short() {
                     continue;
                 }
-                // What else there is to tell by now, such as a new log start.
+                // Read again to report the latest state, such as a new log start offset.
                 gathering.stale = true;
                 break;
             };
@@ -115,7 +115,7 @@ pub(crate) async fn read(
     found
 }
 
-/// Wakes a read that waits, and says for what.
+/// Wakes a waiting fetch and records which partitions advanced.
 #[derive(Default)]
 struct Wake {
     moved: Mutex<HashSet<TopicPartition>>,
@@ -143,7 +143,7 @@ impl ProgressListener for Wake {
     }
 }
 
-/// What was found so far.
+/// The results accumulated by one fetch.
 struct Gathering<'a> {
     wanted: &'a [Wanted],
     parts: Vec<Part>,
@@ -152,9 +152,9 @@ struct Gathering<'a> {
     memory: &'a ClientMemory,
     /// Bytes that were counted, of all partitions.
     total: usize,
-    /// Whether a partition has something to say that should not wait.
+    /// Whether a partition's result requires an immediate response.
     urgent: bool,
-    /// Whether records were counted that are not in `parts`: all has to be read once more for the answer.
+    /// Whether `parts` is out of date, so that all partitions must be read again for the response.
     stale: bool,
 }
 
@@ -197,7 +197,7 @@ impl<'a> Gathering<'a> {
         ready.fold(0, usize::saturating_add)
     }
 
-    /// When a read that waits until `until` asks whether others need the memory that it holds.
+    /// When a waiting fetch next checks for memory pressure, at `until` at the latest.
     fn look_again(&self, until: Instant) -> Instant {
         if self.total < PAGE {
             until
@@ -206,7 +206,7 @@ impl<'a> Gathering<'a> {
         }
     }
 
-    /// How many of `wanted` bytes of a partition the answer has room for: less as others, who came at the same time, take memory.
+    /// How many of `wanted` bytes fit in the response. This shrinks as concurrent fetches take memory.
     fn room(&self, wanted: usize) -> usize {
         let largest = self.memory.largest_answer(self.max_bytes);
         wanted.min(largest.saturating_sub(self.total))
@@ -223,7 +223,7 @@ impl<'a> Gathering<'a> {
         }
     }
 
-    /// Looks for what has come in these partitions since they were looked at last.
+    /// Reads the records that these partitions gained since the previous read.
     async fn read_moved(&mut self, moved: &HashSet<TopicPartition>) {
         for at in 0..self.parts.len() {
             let (wanted, known) = (&self.wanted[at], &self.parts[at]);
@@ -248,8 +248,8 @@ impl<'a> Gathering<'a> {
         }
     }
 
-    /// Reads at most `max_bytes` of one partition from an offset on; the first batch of the answer comes however large it
-    /// is. Where no memory is free, a little is read; if that is not enough, the read waits for its turn.
+    /// Reads at most `max_bytes` of one partition, except that the response's first batch is returned whatever its
+    /// size. If no memory is free, it tries a small read, and queues for memory if that is not enough.
     async fn read_part(&self, wanted: &Wanted, from: Offset, max_bytes: usize) -> Part {
         let first = self.total == 0;
         let read = |max_bytes, min_one_batch, held| {
@@ -274,7 +274,7 @@ impl<'a> Gathering<'a> {
     }
 }
 
-/// Whether the answer should not wait for more.
+/// Whether this result requires an immediate response.
 fn is_urgent(found: &Result<FetchedRecords<Records>, ErrorCode>) -> bool {
     found.as_ref().map_or(true, |read| read.diverging_epoch.is_some())
 }
@@ -287,7 +287,7 @@ struct Amount {
     min_one_batch: bool,
 }
 
-/// Reads so much of one partition from an offset on, for which this memory is held.
+/// Reads `amount` from one partition, using the memory reserved in `held`.
 async fn read_part(wanted: &Wanted, from: Offset, isolation: Isolation, amount: Amount, held: Held) -> Part {
     let failed = |error| Part {
         found: Err(error),

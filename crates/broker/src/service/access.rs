@@ -1,7 +1,7 @@
-//! Who may do what: the only way from a client's request to the parts of the broker.
+//! Authorization: the only path from a client request to the broker's components.
 //!
-//! What acts needs a [`Grant`], and only this file makes one: after the authorizer has agreed, or where nobody has to be
-//! asked. An operation that forgets to ask does not compile.
+//! Access requires a [`Grant`], which only this module creates: after the authorizer allows the operation, or when no
+//! authorization is needed. An operation that omits the check does not compile.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -16,38 +16,39 @@ use super::caller::{Caller, Identity};
 use super::topic_ref::TopicRef;
 use crate::context::BrokerContext;
 
-/// Where refusals and changes are told, one line each: a `tracing` target of its own, to be kept as long as somebody wants.
+/// The `tracing` target of the audit log, with one line per denial or change. It is separate so that it can have its
+/// own retention.
 const AUDIT: &str = "ottla::audit";
-/// Names in one line of it: one request may have very many.
+/// The maximum number of resource names in one audit line.
 const MOST_NAMES: usize = 100;
 
-/// What one caller may ask of this broker. A clone is the same caller's.
+/// The broker's operations on behalf of one caller. Clones act for the same caller.
 #[derive(Clone, Debug)]
 pub(crate) struct Service {
     broker: Arc<BrokerContext>,
     judge: Judge,
 }
 
-/// The authorizer, where there is one, and who is judged.
+/// The authorizer, if configured, and the caller that it checks.
 #[derive(Clone, Debug)]
 struct Judge {
     authorizer: Option<Arc<Authorizer>>,
     caller: Caller,
-    /// Where the caller reads what it may not do.
+    /// Receives the denied permission, for the error response.
     told: Option<MissingRight>,
 }
 
-/// Proof that the caller may do what comes next.
+/// Proof that the caller is authorized for an operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Grant(());
 
 impl Grant {
-    /// For what every client may know or do, such as the name of the broker that it talks to, and for what was authorized
-    /// before and goes on.
+    /// A grant for operations open to every client, such as reading this broker's id, and for continuing work that was
+    /// already authorized.
     pub(super) const FREE: Self = Self(());
 }
 
-/// A topic with which the caller may do what it asked for.
+/// A topic on which the caller is authorized for the requested operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Allowed<'a> {
     topic: &'a Arc<Topic>,
@@ -80,7 +81,7 @@ impl Service {
         Self { broker, judge }
     }
 
-    /// Tells whoever made the request of the right that it lacks, if it wants to know.
+    /// Reports denied permissions to the request's [`MissingRight`] extension, if it has one.
     pub(crate) fn telling<T>(mut self, request: &tonic::Request<T>) -> Self {
         self.judge.told = request.extensions().get::<MissingRight>().cloned();
         self
@@ -95,7 +96,7 @@ impl Service {
         &self.judge.caller
     }
 
-    /// The cluster as this broker knows it, which may be not at all, and as the caller may see it.
+    /// The caller's view of the current metadata image, which may still be empty.
     pub(crate) fn view(&self) -> View {
         self.view_of(self.broker.images.current())
     }
@@ -111,7 +112,7 @@ impl Service {
         self.judge.authorizer.is_some()
     }
 
-    /// Asks the authorizer; a refusal is told in the audit log.
+    /// Authorizes an operation. A denial is written to the audit log.
     pub(crate) fn authorize(&self, operation: Operation, resource: Resource<'_>) -> Result<Grant, ErrorCode> {
         let image = self.broker.images.current();
         self.judge.authorize(&image, operation, resource)
@@ -136,7 +137,7 @@ impl Service {
         self.authorize(operation, of(ResourceType::TransactionalId, id))
     }
 
-    /// Whether the caller may do this to some topic at least.
+    /// Whether the operation is allowed on at least one topic.
     pub(crate) fn may_with_some_topic(&self, operation: Operation) -> bool {
         let Some((authorizer, client)) = self.judge.judged() else {
             return true;
@@ -145,7 +146,7 @@ impl Service {
         authorizer.allows_some(&image.acls, client, operation, ResourceType::Topic)
     }
 
-    /// Tells of a change to topics, configurations, users or rights, before it is made.
+    /// Writes a change to topics, configurations, users or ACLs to the audit log, before it is made.
     pub(super) fn note_change<'a>(&self, operation: &'static str, of: impl IntoIterator<Item = &'a str>) {
         if !tracing::enabled!(target: AUDIT, tracing::Level::INFO) {
             return;
@@ -156,7 +157,7 @@ impl Service {
         tracing::info!(target: AUDIT, caller = %self.judge.caller, operation, of = ?named, more, "change");
     }
 
-    /// Tells of what clients do all the time, to who looks for it.
+    /// Logs a routine client operation at debug level.
     pub(super) fn note_use<'a>(&self, operation: &'static str, of: impl IntoIterator<Item = &'a str>) {
         if tracing::enabled!(tracing::Level::DEBUG) {
             let of: Vec<&str> = of.into_iter().collect();
@@ -184,7 +185,7 @@ impl Judge {
         Err(refusal(resource_type))
     }
 
-    /// Asks the authorizer, and says nothing of it.
+    /// Checks a permission without writing to the audit log.
     fn may(&self, image: &ClusterImage, operation: Operation, resource: Resource<'_>) -> bool {
         let Some((authorizer, client)) = self.judged() else {
             return true;
@@ -193,8 +194,8 @@ impl Judge {
         decision.is_allowed()
     }
 
-    /// Who judges whom; `None` where nobody is judged: without an authorizer, and where another broker asks in the name
-    /// of a client, whom it has judged itself.
+    /// The authorizer and the client to check. `None` if there is no authorizer, or if another broker forwarded the
+    /// request and has already authorized it.
     fn judged(&self) -> Option<(&Authorizer, Client<'_>)> {
         let authorizer = self.authorizer.as_deref()?;
         let connection = &self.caller.connection;
@@ -217,7 +218,7 @@ fn of(resource_type: ResourceType, name: &str) -> Resource<'_> {
     Resource { resource_type, name }
 }
 
-/// What a client is told that may not do something.
+/// The authorization error code for a resource type.
 const fn refusal(resource_type: ResourceType) -> ErrorCode {
     match resource_type {
         ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
@@ -229,7 +230,7 @@ const fn refusal(resource_type: ResourceType) -> ErrorCode {
     }
 }
 
-/// The cluster at one offset, as one caller may see it. All that is decided in one view is judged by the same ACLs.
+/// The cluster metadata at one offset, as visible to one caller. All checks on one view use the same ACLs.
 #[derive(Clone, Debug)]
 pub(crate) struct View {
     image: Arc<ClusterImage>,
@@ -237,10 +238,10 @@ pub(crate) struct View {
 }
 
 impl View {
-    /// The topic, if the caller may do `operation` with it.
+    /// Looks up a topic on which the caller may perform `operation`.
     ///
-    /// The caller is judged before the topic is looked for: who may not see a topic is told the same whether there is one
-    /// of this name or not. Ids are random, so that there is none of an id may be known.
+    /// A name is authorized before the lookup, so an unauthorized caller cannot tell whether the topic exists. Topic
+    /// ids are random, so reporting an unknown id reveals nothing.
     pub(crate) fn topic(&self, topic: &TopicRef, operation: Operation) -> Result<Allowed<'_>, ErrorCode> {
         match topic {
             TopicRef::Name(name) => {
@@ -256,7 +257,7 @@ impl View {
         }
     }
 
-    /// Whether the caller may do something with the topic of this name, there or not.
+    /// Authorizes an operation on a topic name, whether or not the topic exists.
     pub(crate) fn authorize_topic(&self, name: &str, operation: Operation) -> Result<Grant, ErrorCode> {
         let resource = of(ResourceType::Topic, name);
         self.judge.authorize(&self.image, operation, resource)
@@ -275,7 +276,7 @@ impl View {
             .filter(|topic| self.may_with_topic(topic.name.as_str(), Operation::Describe))
     }
 
-    /// What is set for a topic, as far as the caller may see it.
+    /// A topic's configuration overrides, if the caller may describe them.
     pub(crate) fn configs_of(&self, topic: &Topic) -> Option<&OrdMap<String, String>> {
         if !self.may_with_topic(topic.name.as_str(), Operation::DescribeConfigs) {
             return None;
@@ -283,7 +284,7 @@ impl View {
         self.image.configs.get(&ConfigResource::Topic(topic.name.clone()))
     }
 
-    /// Whether the caller may do something with a topic, there or not. Says nothing of it in the audit log.
+    /// Whether an operation is allowed on a topic name, whether or not the topic exists. Writes no audit line.
     pub(crate) fn may_with_topic(&self, name: &str, operation: Operation) -> bool {
         let resource = of(ResourceType::Topic, name);
         self.judge.may(&self.image, operation, resource)
@@ -306,18 +307,18 @@ impl View {
         self.judge.may(&self.image, operation, THE_CLUSTER)
     }
 
-    /// What every client may know: who the brokers are.
+    /// The broker list, which every client may see.
     pub(crate) fn nodes(&self) -> Nodes<'_> {
         Nodes(&self.image)
     }
 
-    /// Everything, topics and their configurations too.
+    /// The unfiltered image, including all topics and their configurations.
     pub(crate) fn whole(&self, _: Grant) -> &Arc<ClusterImage> {
         &self.image
     }
 }
 
-/// The brokers of a cluster, and its own name and levels: nothing of its topics.
+/// The cluster's brokers, id and feature levels, without any topic data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Nodes<'a>(&'a ClusterImage);
 
@@ -332,17 +333,17 @@ impl<'a> Nodes<'a> {
         self.0.brokers.values()
     }
 
-    /// Those that are not fenced.
+    /// The unfenced brokers.
     pub(crate) fn live(self) -> impl Iterator<Item = &'a Arc<BrokerRegistration>> {
         self.0.live_brokers()
     }
 
-    /// Whether nothing can be had from a broker's replica.
+    /// Whether a broker's replica of the partition is offline.
     pub(crate) fn is_replica_offline(self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
         self.0.is_replica_offline(partition, broker)
     }
 
-    /// The cluster's name, once it has one.
+    /// The cluster id, once it is known.
     pub(crate) fn cluster_id(self) -> Option<&'a protocol::ClusterId> {
         self.0.cluster_id.as_ref()
     }
@@ -360,7 +361,7 @@ impl<'a> Nodes<'a> {
 
 #[cfg(test)]
 impl View {
-    /// An image that a test has made, as everybody sees it.
+    /// A view of a test image without an authorizer.
     pub(crate) fn open(image: ClusterImage) -> Self {
         let connection = super::ClientConnection {
             listener: Arc::from("PLAINTEXT"),

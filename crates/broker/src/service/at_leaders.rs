@@ -1,4 +1,4 @@
-//! Records that are written and read at whoever leads their partitions, for clients that look for no leader themselves.
+//! Forwards appends and reads to partition leaders, for clients that do not route requests themselves.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::peers::{Appended, PartitionRead, Relay};
 use crate::records::Validator;
 
 impl Service {
-    /// Has `leader` append one batch, to a topic for which the caller was authorized: see [`Relay::append`].
+    /// Appends one batch on `leader`. The caller must already be authorized for the topic. See [`Relay::append`].
     pub(crate) async fn append_at(
         &self,
         grant: Grant,
@@ -33,7 +33,7 @@ impl Service {
         relay.append(leader, tp, batch, acks, deadline).await
     }
 
-    /// Has `leader` read; as many results, in the same order. What is found counts for the caller's quota.
+    /// Reads from `leader` and returns one result per read, in order. The bytes count against the caller's quota.
     pub(crate) async fn read_at(
         &self,
         grant: Grant,
@@ -48,12 +48,12 @@ impl Service {
         found
     }
 
-    /// The cluster as this broker comes to know it: for streams, which look at every image anew.
+    /// Subscribes to metadata images, for streams that re-evaluate their state on each change.
     pub(crate) fn images(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.broker(Grant::FREE).images.subscribe()
     }
 
-    /// What is set for a topic.
+    /// The effective configuration of a topic.
     pub(crate) fn topic_settings(&self, topic: &TopicName) -> TopicSettings {
         TopicSettings::resolve(
             &self.image(),
@@ -62,12 +62,12 @@ impl Service {
         )
     }
 
-    /// The time for records that have none, in ms since 1970.
+    /// The timestamp for records that have none, in milliseconds since the Unix epoch.
     pub(crate) fn stamp_ms(&self) -> i64 {
         self.broker(Grant::FREE).clock.stamp_ms()
     }
 
-    /// Who looks through records, and has threads for what takes long.
+    /// The record validator, which has a thread pool for expensive work.
     pub(crate) fn validator(&self) -> &Validator {
         &self.broker(Grant::FREE).validator
     }

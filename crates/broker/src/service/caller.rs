@@ -1,4 +1,4 @@
-//! Who asks for an operation.
+//! The client that sent a request.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -12,46 +12,46 @@ use tonic::Request;
 
 use crate::peers::admin;
 
-/// What the internal port is called where listeners have names.
+/// The listener name used for the internal port.
 pub(crate) const INTERNAL_PORT: &str = "the internal port";
 
-/// A client, as far as one of its requests tells.
+/// The sender of one request.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    /// What holds for all requests of its connection.
+    /// State shared by all requests on the connection.
     pub(crate) connection: Arc<ClientConnection>,
-    /// The client's name for itself; empty where it has none. Nothing proves it.
+    /// The unauthenticated client id, or empty if the client sent none.
     pub(crate) client_id: StrBytes,
-    /// What becomes of its changes while it has made too many.
+    /// How its mutations are handled while it exceeds its quota.
     pub(crate) hasty: Hasty,
 }
 
-/// What becomes of the changes of a client that has made more than its quota allows (KIP-599).
+/// How to handle mutations from a client that exceeds its controller mutation quota (KIP-599).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hasty {
-    /// They are refused with `THROTTLING_QUOTA_EXCEEDED`.
+    /// Reject them with `THROTTLING_QUOTA_EXCEEDED`.
     Refused,
-    /// They are made, since the client does not know of that error; then it waits.
+    /// Apply them and then throttle the client, whose request version predates that error.
     Delayed,
 }
 
-/// Where requests come from.
+/// The connection on which requests arrive.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientConnection {
-    /// The listener's name: addresses in answers are this listener's.
+    /// The listener's name. Responses advertise this listener's addresses.
     pub(crate) listener: Arc<str>,
     /// The client's address.
     pub(crate) address: SocketAddr,
-    /// Whom the client has proved to be.
+    /// The authenticated identity.
     pub(crate) identity: Identity,
 }
 
-/// Whom a client has proved to be.
+/// The authenticated identity of a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Identity {
-    /// A client, which its listener knows by this name; `User:ANONYMOUS` has proved nothing.
+    /// A client with this principal. An unauthenticated client is `User:ANONYMOUS`.
     Client(Principal),
-    /// Another broker of this cluster, which asks in the name of a client.
+    /// Another broker of this cluster, which forwards a client's request.
     Broker(BrokerId),
 }
 
@@ -74,7 +74,7 @@ impl Caller {
         }
     }
 
-    /// Another broker, which has introduced itself in a request to the internal port.
+    /// A broker that identified itself in a request to the internal port.
     pub(crate) fn broker<T>(id: BrokerId, request: &Request<T>) -> Self {
         Self {
             connection: Arc::new(ClientConnection {
@@ -88,7 +88,7 @@ impl Caller {
     }
 }
 
-/// Whom a gRPC request's sender has proved to be, by its certificate or its login.
+/// The principal of a gRPC request, authenticated by client certificate or login.
 fn principal<T>(request: &Request<T>) -> Principal {
     let proved = request.extensions().get::<Principal>();
     proved.cloned().unwrap_or_else(Principal::anonymous)
@@ -118,7 +118,7 @@ impl fmt::Display for Caller {
     }
 }
 
-/// As Kafka writes principals.
+/// Uses Kafka's principal format.
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -148,7 +148,7 @@ mod tests {
             caller("").to_string(),
             "User:ANONYMOUS at 10.0.0.7:4321 by PLAINTEXT"
         );
-        // What a client says of itself cannot forge a line of the log.
+        // A client id must not be able to forge a log line.
         assert!(caller("a\nb").to_string().ends_with(r#", client id "a\nb""#));
     }
 }

@@ -1,7 +1,7 @@
-//! Every operation of a client, whichever door it came through: the Kafka port, gRPC, or a page.
+//! Client operations, shared by the Kafka protocol, the gRPC APIs and the console.
 //!
-//! A handler decodes, has a [`Service`] do it, and encodes. It holds nothing else of the broker, and a service is made for
-//! one [`Caller`]. Every operation is authorized here, whichever door it came through (`access`).
+//! A handler decodes a request, calls a [`Service`] and encodes the response. It has no other access to the broker.
+//! Each service belongs to one [`Caller`], and authorizes every operation regardless of the API (see `access`).
 
 mod access;
 mod access_policy;

@@ -1,7 +1,7 @@
-//! Appending what a client produced, in transactions and without.
+//! Appends produced batches, both transactional and non-transactional.
 //!
-//! A batch may begin a transaction in its partition only where the transaction's coordinator knows of the partition: it
-//! is asked once for a whole request, before anything of the request is appended.
+//! A batch may begin a transaction in a partition only if the transaction coordinator has that partition in the
+//! transaction. The coordinator is contacted once per request, before any of its batches is appended.
 
 use std::collections::BTreeSet;
 
@@ -20,10 +20,10 @@ use crate::partitions::append::{self, Judged, Producing, Refusal};
 /// The client id under which Kafka lets its tools write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
 
-/// After so many bytes of records, others who are served by the same thread have their turn.
+/// The number of record bytes to process before yielding to other tasks.
 const TURN_BYTES: usize = 64 << 10;
 
-/// What holds for all batches of a request.
+/// Options shared by all batches of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ProduceOptions {
     pub(crate) acks: Acks,
@@ -39,15 +39,15 @@ pub(crate) struct Produced<'a> {
     pub(crate) records: Option<Bytes>,
 }
 
-/// In whose transaction a request produces.
+/// The transaction that a produce request belongs to.
 #[derive(Clone, Debug)]
 pub(crate) struct ProducerTransaction {
     pub(crate) transactional_id: TransactionalId,
-    /// By V1 the client has added the partitions before, by V2 its batches add them.
+    /// In V1 the client adds partitions beforehand. In V2 its batches add them implicitly.
     pub(crate) version: TransactionVersion,
 }
 
-/// Lets others have the thread now and then, while a large request is worked through.
+/// Yields to other tasks periodically while a large request is processed.
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
     looked_at: usize,
@@ -63,13 +63,13 @@ impl Turns {
     }
 }
 
-/// A batch that may be appended once its transaction allows it.
+/// A validated batch that waits for transaction verification.
 struct Entering {
     judged: Judged,
     permit: Permit,
-    /// Of a transactional batch: whose it is.
+    /// The producer, if the batch is transactional.
     producer: Option<Producer>,
-    /// Where the coordinator has to be asked first.
+    /// The partition, if the coordinator must verify it first.
     asked: Option<(TopicName, PartitionIndex)>,
 }
 
@@ -92,7 +92,7 @@ impl Service {
         append::begin(broker, image, &topic, partition, records, producing).await
     }
 
-    /// As [`Service::produce`], for all that a request of a transactional producer has; as many results, in the same order.
+    /// Like [`Service::produce`], for all batches of a transactional request. Returns one result per batch, in order.
     pub(crate) async fn produce_in_transaction(
         &self,
         transaction: ProducerTransaction,
@@ -127,7 +127,7 @@ impl Service {
         appended.collect()
     }
 
-    /// Judges one partition's records, and finds out whether its coordinator has to be asked about them.
+    /// Validates one partition's records and determines whether the coordinator must verify the partition.
     async fn enter(
         &self,
         produced: Produced<'_>,
@@ -166,7 +166,7 @@ impl Service {
         })
     }
 
-    /// Asks the transaction's coordinator about the partitions to which it comes, all at once.
+    /// Verifies or adds all partitions that are new to the transaction, in one call to the coordinator.
     async fn ask_coordinator(
         &self,
         transaction: ProducerTransaction,
@@ -194,7 +194,7 @@ impl Service {
             partitions: asked,
             version,
         };
-        // Each of its partitions was authorized when it was judged.
+        // Each partition was authorized when its batch was validated.
         match join(self.broker(Grant::FREE), joining).await {
             Ok(missing) => Refused::Missing(missing),
             Err(error) => Refused::Asked(error),
@@ -205,26 +205,26 @@ impl Service {
         Producing {
             acks: options.acks,
             zstd: options.zstd,
-            // Kafka's own exception: its admin tools may, under the client id they have.
+            // As in Kafka, the admin tools' client id may write to internal topics.
             internal_topics: self.caller().client_id.as_str() == ADMIN_CLIENT,
             transactional: false,
         }
     }
 }
 
-/// Which batches of a request may not be appended, for the sake of their transaction.
+/// The batches of a request that transaction verification rejects.
 #[derive(Debug)]
 enum Refused {
-    /// Those of a transaction: several producers share the request.
+    /// All transactional batches, because the request has batches of several producers.
     Transactional,
-    /// Those about which the coordinator was asked in vain.
+    /// All batches that needed verification, because the coordinator call failed.
     Asked(ErrorCode),
-    /// Those for partitions that do not belong to the transaction.
+    /// The batches for partitions that are not in the transaction.
     Missing(Partitions),
 }
 
 impl Refused {
-    /// Why this one is refused.
+    /// The error for this batch, if it is rejected.
     fn why(&self, entering: &Entering) -> Option<Refusal> {
         match self {
             Self::Transactional => entering.producer.is_some().then(|| {

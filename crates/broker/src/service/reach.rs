@@ -1,10 +1,10 @@
-//! How far a question may go.
+//! Whether a request may be forwarded to another broker.
 
-/// Who may answer what only one broker, or each of them for its part, can.
+/// Controls forwarding of a request that needs one particular broker, or a part from every broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
-    /// Whoever it is: this broker finds it.
+    /// This broker finds the responsible brokers and forwards the request to them.
     Cluster,
-    /// This broker or nobody: another one has passed the question on, and calls cannot go round.
+    /// The request was already forwarded. It is handled locally or fails, which prevents forwarding loops.
     Here,
 }
