@@ -17,7 +17,7 @@ use protocol::Offset;
 
 use crate::{error::StorageError, log::Log, metric_names};
 
-/// Is told when a flush that began after its request has ended.
+/// A listener that is notified when a flush that began after its request has finished.
 pub trait FlushListener: Send + Sync {
     /// `result` is the log's durable offset. Called on the thread that flushed, without any lock held: be short,
     /// other logs wait. After a truncation the offset may be lower than what was appended.
@@ -66,7 +66,7 @@ struct Requests {
     running: bool,
 }
 
-/// A flush to run, and who waits for it.
+/// A flush to run and its listeners.
 struct Turn {
     key: LogKey,
     log: Arc<Log>,
@@ -104,8 +104,8 @@ impl Flusher {
         Ok(flusher)
     }
 
-    /// Has `log` flushed soon and `done` told. A listener that already waits for the log's next flush is
-    /// told once. Not blocking.
+    /// Requests a flush of `log` and notifies `done` afterwards. A listener that is already waiting for the log's next
+    /// flush is notified once. Not blocking.
     pub fn request(&self, log: Arc<Log>, done: Arc<dyn FlushListener>) {
         metrics::counter!(metric_names::FLUSH_REQUESTS_TOTAL).increment(1);
         let mut state = self.shared.state.lock();

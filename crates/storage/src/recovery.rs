@@ -1,14 +1,13 @@
-//! What a log finds on its disk: which batches count after a crash, and which bytes are cut.
+//! Log recovery: decides which batches survive a crash and which bytes are truncated.
 //!
-//! Recovery keeps every whole valid batch whose offsets follow and whose epoch does not decrease.
-//! Below the recovery point everything was synced: damage there is an error, never a cut. Above it, a
-//! torn tail is what a crash leaves and is cut, and so is what lies behind a gap: a power loss may take the
-//! end of one segment and leave the next. Where no checkpoint tells the recovery point, other damage than that
-//! may be cut from the last segment only.
+//! Recovery keeps every complete, valid batch whose offsets are in order and whose epoch does not decrease. Everything
+//! below the recovery point was synced, so corruption there is an error and is never truncated. Above it, a torn tail
+//! is truncated. So is everything after a gap, because a power loss may lose the end of one segment and keep the next.
+//! Without a checkpointed recovery point, other corruption may be truncated only from the last segment.
 //!
-//! That bytes can be read does not say that they are on the disk: where an fsync has failed, Linux goes on to show them
-//! from its cache, and the next process's fsync has nothing to write. So all above the recovery point is written again
-//! before it counts as durable.
+//! Readable bytes may not be on disk. After a failed fsync, Linux still serves them from the page cache, and the next
+//! process's fsync has nothing to write. So everything above the recovery point is rewritten before it counts as
+//! durable.
 
 use std::sync::Arc;
 
@@ -36,9 +35,9 @@ pub struct RecoveryReport {
     pub bytes_cut: u64,
     /// Bytes walked through, checksums verified.
     pub scanned_bytes: u64,
-    /// Bytes that were written again, since nothing said that they are on the disk.
+    /// Bytes rewritten because they were not known to be on disk.
     pub rewritten_bytes: u64,
-    /// A byte that was durable may be gone: the replica leaves the ISR while another member lives.
+    /// Whether durable data may have been lost. The replica then leaves the ISR if another member is alive.
     pub lost: bool,
 }
 
@@ -53,14 +52,14 @@ pub(crate) struct Recovery {
     pub(crate) epochs: EpochCache,
     /// Where snapshots of them were written; not synced.
     pub(crate) snapshots: Vec<Offset>,
-    /// A checkpoint named the log. What the log told itself may be from long ago: above it, but for the last segment, only
-    /// what a crash leaves is cut.
+    /// Whether the log was in a directory checkpoint. Its own checkpoint may be much older, so above that, only crash
+    /// damage is truncated, except in the last segment.
     pub(crate) is_checkpointed: bool,
-    /// Whether segments were removed. Their names may come back until the directory is synced, even of segments that were
-    /// empty: nothing must be appended before, or they would begin in the middle of it.
+    /// Whether segments were removed. Even empty ones may reappear until the directory is synced, so nothing may be
+    /// appended before then, or they would overlap the new data.
     pub(crate) removed: bool,
     pub(crate) index_interval: u32,
-    /// A loss is noted in the log's directory. A log that is alone has nobody to tell it to.
+    /// Whether to write the data-loss marker. A standalone log has no controller to report to.
     pub(crate) notes_losses: bool,
     /// Segments, and from which byte on they are not known to be on the disk.
     pub(crate) unproven: Vec<(Arc<Segment>, u64)>,
@@ -184,7 +183,7 @@ impl Recovery {
                 if error.is_exhaustion() {
                     return Err(error);
                 }
-                // It may be an earlier write-back's that failed, of which nobody has heard yet.
+                // The error may come from an earlier write-back that has not been reported yet.
                 tracing::warn!(segment = %path.display(), %error, "the end of the log is written once more");
                 again()?;
             }
@@ -192,8 +191,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Writes what is known of producers where a segment begins: what was written when it was rolled may be
-    /// lost, and once the segments below it are deleted nothing else tells.
+    /// Writes the producer snapshot at a segment's base offset. The one from the roll may be lost, and it is the only
+    /// source once the earlier segments are deleted.
     fn write_snapshot(&mut self, segment: &Segment) -> Result<(), StorageError> {
         let bytes = self.producers.snapshot_bytes();
         disk::replace(&segment.path(FileKind::ProducerSnapshot), &bytes)?;
@@ -201,12 +200,12 @@ impl Recovery {
         Ok(())
     }
 
-    /// Why the next segment cannot follow this one, if so. A segment begins where the log ended when it was
-    /// rolled, and a compacted one ends where those did that it was made from.
+    /// Returns the inconsistency between this segment and the next, if any. A segment begins at the log end offset at
+    /// which it was rolled, and a compacted segment ends where its sources did.
     ///
-    /// One that begins earlier was cut off once, and its removal was lost. Where one begins later, batches in
-    /// between may have been written and not synced; below the recovery point that is what a crash left of a
-    /// retention, and nobody's loss.
+    /// A segment that begins earlier was truncated away, and its removal was lost. If one begins later, the batches in
+    /// between may have been unsynced. Below the recovery point, such a gap comes from interrupted retention and is not
+    /// a loss.
     fn misfit(&self, walk: &Walk, next: &Segment) -> Option<Damage> {
         if next.base() < walk.next {
             return Some(Damage::OffsetWentBack {
@@ -273,7 +272,8 @@ impl Recovery {
                 let marker = marker.map_err(|error| segment.scan_error(error, position))?;
                 walk.aborted.extend(self.producers.take_in(&header, marker));
                 if header.is_control() {
-                    // What was decided stays so, whoever repeats the marker: nothing is kept of millions of them.
+                    // Drop decided transactions now, so that millions do not accumulate. A repeated marker cannot
+                    // change them.
                     self.producers.last_stable_offset(walk.next);
                 }
             }
@@ -306,7 +306,7 @@ impl Recovery {
         let later = segments.split_off(at + 1);
         let torn = later.iter().all(|segment| segment.size() == 0) && end_is_torn()?;
         if !torn && self.notes_losses {
-            // Before there is nothing left to show it.
+            // Write the marker before the truncation destroys the evidence.
             loss::note(path.parent().unwrap_or(&path))?;
         }
         let cut = segment.size() - valid + later.iter().map(|segment| segment.size()).sum::<u64>();

@@ -30,14 +30,15 @@ use crate::{
     segment::{LogFiles, Segment, close_compacted_transactions, summary_base},
 };
 
-/// What is known of a log before it is opened, from the checkpoint files of its log directory.
+/// The options for opening a log, mostly from its log directory's checkpoint files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OpenOptions {
-    /// Everything below has been synced, as the last checkpoint says; `None`: it does not name the log.
+    /// The checkpointed recovery point. `None` if the log is not in the checkpoint.
     pub recovery_point: Option<Offset>,
     /// The log start offset of the last checkpoint.
     pub log_start_offset: Offset,
-    /// There are no checkpoints of this log: each roll makes all before it durable, and the log tells so itself.
+    /// Whether the log has no directory checkpoints. Each roll then makes all earlier data durable, and the log records
+    /// that in its own checkpoint.
     pub is_alone: bool,
     /// The log was closed properly: nothing is scanned.
     pub clean_shutdown: bool,
@@ -45,16 +46,15 @@ pub struct OpenOptions {
     pub now_ms: i64,
 }
 
-/// What was found in the directory.
+/// The files found in the log's directory.
 struct Found {
     segments: SegmentList,
     epochs: Option<EpochCache>,
 }
 
 impl Log {
-    /// Opens the log in `dir`, which is created if it does not exist. After an unclean stop the tail is
-    /// scanned, cut where it is torn, and synced. Damage that must not be cut is
-    /// [`StorageError::Corrupt`].
+    /// Opens the log in `dir`, creating the directory if necessary. After an unclean shutdown the tail is scanned,
+    /// truncated if it is torn, and synced. Corruption that must not be truncated returns [`StorageError::Corrupt`].
     pub fn open(
         dir: &Path,
         config: LogConfig,
@@ -82,8 +82,8 @@ impl Log {
 
         let mut start = opened.segments[0].base().max(options.log_start_offset);
         if start > opened.tail.end {
-            // Records were deleted up to an offset that a crash has taken with the tail: what is left
-            // lies below the log's start.
+            // The log start offset is beyond the tail that survived the crash, so all remaining records were already
+            // deleted.
             opened.report.lost = true;
             if !options.is_alone {
                 loss::note(dir)?;
@@ -153,7 +153,7 @@ impl Log {
             // A process that was killed leaves batches in the page cache only.
             log.flush()?;
         }
-        // Alone, a log is all that remembers a loss, and goes on to say so.
+        // A standalone log is the only record of its loss, so it keeps reporting it.
         if !(log.is_alone && opened.report.lost) {
             let believed = options.recovery_point;
             log.own_checkpoint.tell_opened(dir, log.bounds(), believed)?;
@@ -164,10 +164,10 @@ impl Log {
         Ok((log, opened.report))
     }
 
-    /// Ends the log: nothing can be appended or changed any more. A clean end flushes everything and
-    /// writes indexes and a producer snapshot, so that the next open need not scan.
+    /// Closes the log to all changes. A clean close flushes everything and writes the indexes and a producer snapshot,
+    /// so that the next open need not scan.
     pub fn close(&self, clean: bool) -> Result<(), StorageError> {
-        // Whoever is at the log's files has come to its end, and nobody begins after this.
+        // Wait for running file operations. None starts after this.
         let _structure = self.structure.lock();
         if clean {
             let mut writer = self.writer.lock();
@@ -176,7 +176,7 @@ impl Log {
             active.write_indexes()?;
             self.write_snapshot(&mut writer, self.log_end_offset())?;
             if writer.reserved > active.size() {
-                // Gives back what was reserved; that it stays reserved would only be a waste.
+                // Release the preallocated space. A failure only wastes space.
                 let _ = disk::set_len(
                     &*active.hold_for_write()?,
                     &active.path(FileKind::Log),
@@ -196,7 +196,7 @@ impl Log {
     }
 }
 
-/// A log's files, understood.
+/// The state recovered from a log's files.
 struct Opened {
     segments: SegmentList,
     tail: Tail,
@@ -205,13 +205,13 @@ struct Opened {
     report: RecoveryReport,
     /// There are batches, or cuts, that may not be synced.
     unsynced: bool,
-    /// Those of the last segment are, all the same.
+    /// Whether the last segment is synced regardless.
     active_synced: bool,
-    /// Nor need these producer snapshots be; the next flush is early enough.
+    /// Producer snapshots that may be unsynced. They can wait for the next flush.
     unsynced_snapshots: Vec<Offset>,
-    /// Nor what was created or removed.
+    /// Whether file creations or removals may be unsynced.
     directory_unsynced: bool,
-    /// The epochs are not what their file says.
+    /// Whether the leader epochs differ from their checkpoint file.
     epochs_changed: bool,
 }
 
@@ -353,7 +353,7 @@ fn open_segments(
 
     // The snapshot at the first segment holds what producers wrote in segments that are deleted.
     let synced = options.recovery_point.unwrap_or(first).max(first);
-    // Of a segment that may have grown since, all is replayed: what was aborted in it is known by that alone.
+    // A segment that may have grown since is replayed in full, because only that finds its aborted transactions.
     let holder = segments.partition_point(|segment| segment.base() <= synced);
     let changed = segments[holder.saturating_sub(1)].base();
     let snapshot = producer_snapshot::load_latest_snapshot(dir, first, changed)
@@ -382,7 +382,7 @@ fn open_segments(
         index_interval: config.index_interval_bytes,
         report: RecoveryReport::default(),
     };
-    // The batches that are walked tell their epochs better than a file written at another time.
+    // The scanned batches are a more reliable source of epochs than a file written at another time.
     recovery.epochs.truncate_from_end(segments[begin].base());
     forget_unsynced_indexes(&segments[..begin], segments[begin].base(), synced)?;
     let tail = recovery.run(&mut segments, begin)?;
@@ -392,14 +392,14 @@ fn open_segments(
         active.is_some_and(|active| Arc::ptr_eq(active, proven))
     });
     let mut unsynced_snapshots = forget_unsynced_snapshots(dir, synced.min(tail.end), &recovery.snapshots)?;
-    // The indexes of all that was walked are written anew, and synced with the first flush.
+    // The indexes of all scanned segments are rewritten, and synced by the first flush.
     for segment in &segments[begin.min(segments.len() - 1)..] {
         segment.hold_for_write()?;
     }
     unsynced_snapshots.retain(|snapshot| *snapshot >= synced || recovery.snapshots.contains(snapshot));
     for &snapshot in &unsynced_snapshots {
         if !recovery.snapshots.contains(&snapshot) {
-            // In place: it may be synced after all, and all that tells of batches that are deleted.
+            // Rewrite it in place, because it may already be synced and be the only record of deleted batches.
             disk::write_again_if_present(&producer_snapshot::snapshot_path(dir, snapshot))?;
         }
     }
@@ -420,9 +420,9 @@ fn open_segments(
     })
 }
 
-/// Removes the producer snapshots above what is synced and still there, but for those that were just written: they may be
-/// of batches that were lost, and other batches have their offsets now. The flush that makes their offsets durable syncs
-/// that they are gone, or they would come back as good ones. Returns the others.
+/// Removes the producer snapshots above the surviving synced data, except those just written. They may describe lost
+/// batches whose offsets will be reused. The flush that makes those offsets durable also syncs the removal, so they
+/// cannot reappear as valid. Returns the remaining snapshots.
 fn forget_unsynced_snapshots(
     dir: &Path,
     synced: Offset,
@@ -435,14 +435,13 @@ fn forget_unsynced_snapshots(
     Ok(snapshots)
 }
 
-/// Of a log that begins anew: whatever producers wrote is gone.
+/// Removes all producer snapshots of a log that restarts empty.
 fn forget_all_snapshots(dir: &Path) -> Result<(), StorageError> {
     producer_snapshot::remove_snapshots_above(dir, Offset(-1))
 }
 
-/// Removes the index files of the segment that ends where the synced part does, unless it is walked: it may
-/// have been sealed since, and what was written then is synced by the next flush only. A power loss may have
-/// left anything of them; whoever needs them makes them anew.
+/// Removes the index files of the segment that ends at the recovery point, unless it is scanned. It may have been
+/// sealed after the last flush, so a power loss may have left its indexes in any state. They are rebuilt on demand.
 fn forget_unsynced_indexes(below: &[Arc<Segment>], end: Offset, synced: Offset) -> Result<(), StorageError> {
     let Some(last) = below.last().filter(|_| end == synced) else {
         return Ok(());
@@ -452,8 +451,8 @@ fn forget_unsynced_indexes(below: &[Arc<Segment>], end: Offset, synced: Offset) 
         .try_for_each(|kind| disk::remove(&last.path(kind)))
 }
 
-/// The end of a log that was closed properly, from its last segment's indexes and the few batches
-/// behind them; `None` when that does not fit together.
+/// Finds the end of a cleanly closed log from its last segment's indexes and the few batches after them. Returns `None`
+/// if they are inconsistent.
 fn clean_tail(active: &Segment, config: &LogConfig) -> Result<Option<Tail>, StorageError> {
     let Some(mut indexes) = active.stored_indexes(config.index_interval_bytes)? else {
         return Ok(None);

@@ -15,14 +15,14 @@ use crate::{
     segment::{Segment, SegmentId},
 };
 
-/// Where recent reads ended: the next read of the same consumer or follower begins there.
+/// The number of recent read end positions to cache. A consumer's or follower's next read starts at one of them.
 const HINTS: usize = 8;
 /// Read beyond the wanted bytes where the position is known from the sparse index only.
 pub(super) const INDEX_SLACK: usize = 8 * 1024;
 /// How often a read starts again because a segment's file is not there any more.
 const ATTEMPTS: usize = 16;
 
-/// What to read.
+/// The arguments of a log read.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadRequest {
     /// The offset wanted first. Inside a batch, the whole batch is returned.
@@ -36,7 +36,7 @@ pub struct ReadRequest {
     pub min_one_batch: bool,
 }
 
-/// What was read.
+/// The result of a log read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadOutcome {
     /// Whole batches of one segment, back to back, their checksums verified.
@@ -47,7 +47,7 @@ pub struct ReadOutcome {
     pub next_offset: Offset,
 }
 
-/// Positions that the sparse index does not know.
+/// Cached end positions of recent reads, which the sparse index does not have.
 #[derive(Debug, Default)]
 pub(super) struct Hints {
     entries: Vec<Hint>,
@@ -85,7 +85,7 @@ impl Hints {
     }
 }
 
-/// One attempt's answer.
+/// The result of one read attempt.
 enum Attempt {
     Done(ReadOutcome),
     /// The segment has no batch at or after the offset: compaction left a gap at its end.
@@ -99,7 +99,7 @@ impl Log {
         self.unless_crossed(|generation| self.read_once(&request, generation))
     }
 
-    /// Runs a read without a lock, and again when a truncation or a deletion has crossed it.
+    /// Runs a lock-free read, and retries it if it raced with a truncation or deletion.
     pub(super) fn unless_crossed<T>(
         &self,
         mut read: impl FnMut(u64) -> Result<T, StorageError>,
@@ -167,7 +167,7 @@ impl Log {
         log_end: Offset,
         generation: u64,
     ) -> Result<Attempt, StorageError> {
-        // After the log's end was read: what the segment has beyond it begins at or after it.
+        // Read the size after the log end offset, so that any extra bytes are at or above that offset.
         let size = segment.size();
         let upper = request.upper.min(log_end);
         let file = segment.file()?;
@@ -184,7 +184,7 @@ impl Log {
         };
         let mut trusted = hint.is_some() || position == 0;
         let mut wanted = request.max_bytes.saturating_add(slack);
-        // A batch that was cut off: what the index knows of its end must not cut it off again.
+        // The size of a partially read batch. The index-based estimate must not cut it short again.
         let mut needed = 0;
         loop {
             if position >= size {
@@ -196,7 +196,7 @@ impl Log {
             let buffer = pread(&file, position, len)
                 .map_err(|source| StorageError::io("read", &segment.path(FileKind::Log))(source))?;
             if buffer.len() < len {
-                // Shorter than what was written, and (the caller sees to it) not by a truncation.
+                // The file is shorter than what was written. The caller rules out a truncation.
                 let error = BatchError::Truncated {
                     needed: len,
                     available: buffer.len(),
@@ -243,7 +243,7 @@ impl Log {
                     wanted = request.max_bytes.max(cut_off);
                 }
                 Selection::Lost => {
-                    // The index led astray: walk from the segment's beginning.
+                    // The index is wrong, so scan from the start of the segment.
                     tracing::warn!(segment = %segment.path(FileKind::Log).display(), position,
                         "segment index does not fit its batches");
                     position = 0;

@@ -1,18 +1,19 @@
-//! The log's beginning moves: retention, DeleteRecords, purging.
+//! Advancing the log start offset, for retention, DeleteRecords and purging.
 //!
-//! Appends do not wait for the disk here. What they, a flush and readers must see as one step happens under
-//! the writer lock, in memory: the new start, the epochs and segments that lie below it, and that nobody
-//! syncs those any more (from [`Log::lift_start`] on). The files follow under the structure lock alone:
-//! nothing is looked up in a segment that is not listed, and whoever still has one from an older list looks
-//! again when its files are not there. Unlinking, which takes long for large files, needs no lock at all, and
-//! is left to [`Log::remove_deleted`]: whoever moves the start may be the one who appends.
+//! Appends do not wait for this module's disk I/O. The work has three steps:
 //!
-//! Nothing of that is synced but the start, where a checkpoint may be too old to tell what a crash leaves of it (see
-//! [`OwnCheckpoint`](super::own_checkpoint::OwnCheckpoint)). A crash in between leaves segments below the start: all of them, or the newest
-//! ones, since the oldest go first. They come back with the log, below the start that the checkpoint tells,
-//! or, until it is written, as records that are deleted once more. A segment's `.log` goes before what
-//! belongs to it: were its transaction index gone first, records of aborted transactions would come back as
-//! if they counted.
+//! 1. Under the writer lock, in memory, [`Log::lift_start`] sets the new start and drops the epochs and segments below
+//!    it, which are no longer synced. Appends, flushes and readers see this as one step.
+//! 2. Under the structure lock only, the files are renamed. Unlisted segments get no new lookups, and a reader with an
+//!    older list retries if the files are gone.
+//! 3. Without a lock, [`Log::remove_deleted`] unlinks them later. That is slow for large files, and the thread that
+//!    advances the start may be the one that appends.
+//!
+//! Only the start offset is synced, and only if the directory checkpoint may be too old (see
+//! [`OwnCheckpoint`](super::own_checkpoint::OwnCheckpoint)). The oldest segments go first, so a crash leaves all or the
+//! newest of the deleted segments. They reappear below the checkpointed start or, if it was not yet written, as records
+//! that are deleted again. A segment's `.log` is removed before its other files, because without its transaction index,
+//! aborted records would reappear as committed.
 
 use std::{
     ffi::OsString,
@@ -40,7 +41,7 @@ pub(super) struct Deleted {
     /// In the log's directory, which may get another name meanwhile.
     name: OsString,
     since: Instant,
-    /// Whoever still has it may be reading the file.
+    /// The segment, whose remaining holders may still be reading the file.
     segment: Weak<Segment>,
 }
 
@@ -178,8 +179,9 @@ impl Log {
         Ok(expired)
     }
 
-    /// Removes the files of segments that were deleted `file.delete.delay.ms` ago, or all of them if the disk is full.
-    /// Returns how many files went. A [`LogManager`](crate::LogManager) sees to it for its logs; of any other, its owner does.
+    /// Removes the files of segments deleted `file.delete.delay.ms` ago, or all of them if the disk is full, and
+    /// returns the number of files. A [`LogManager`](crate::LogManager) calls this for its logs; the owner of any other
+    /// log must.
     pub fn remove_deleted(&self) -> usize {
         let some_left = !self.unlisted.lock().is_empty() && self.check_open().is_ok();
         if some_left && let Err(error) = self.discard(&self.structure.lock(), Vec::new()) {
@@ -189,7 +191,7 @@ impl Log {
             Some(_) => Duration::ZERO,
             None => self.config.load().file_delete_delay,
         };
-        // Nobody who deletes more waits until these are gone.
+        // Take the files out of the list, so that other deletions do not wait for the unlinks.
         let due: Vec<_> = self
             .deleted
             .lock()
@@ -245,9 +247,8 @@ impl Log {
         Ok(expired)
     }
 
-    /// Moves the start to `offset`, where that lies ahead, and takes the segments that lie wholly below it
-    /// from the list: they are the caller's to [`Self::discard`]. Memory only; the caller holds the structure
-    /// lock too.
+    /// Advances the start to `offset` if that is higher, and unlists the segments entirely below it. The caller must
+    /// [`Self::discard`] them. Changes only memory; the caller also holds the structure lock.
     fn lift_start(&self, writer: &mut Writer, offset: Offset) -> SegmentList {
         // A segment may have been rolled after the start had reached its end, as on followers.
         if offset < self.log_start_offset() {
@@ -271,8 +272,8 @@ impl Log {
         gone.to_vec()
     }
 
-    /// Gives the files of segments that are not listed any more, the oldest first, to
-    /// [`Log::remove_deleted`]. What an error leaves is the next call's.
+    /// Queues the files of unlisted segments, oldest first, for [`Log::remove_deleted`]. After an error, the next call
+    /// handles the rest.
     fn discard(&self, _structure: &MutexGuard<'_, ()>, gone: SegmentList) -> Result<(), StorageError> {
         let mut unlisted = self.unlisted.lock();
         unlisted.extend(gone);
@@ -292,7 +293,7 @@ impl Log {
             let bounds = self.bounds();
             match self.own_checkpoint.tell(&dir, bounds, bounds) {
                 Err(error) if error.is_exhaustion() => {
-                    // A full disk gets room by this.
+                    // Continue, because deleting is what frees space on a full disk.
                     tracing::warn!(log = %dir.display(), %error, "segments are deleted before the log tells its start");
                 }
                 told => told?,

@@ -1,4 +1,4 @@
-//! Truncation: the end of the log goes, for good, before anything else is appended.
+//! Truncation, which durably removes the end of the log before anything else is appended.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -25,8 +25,8 @@ impl Log {
         let mut writer = self.writer.lock();
         self.check_usable(&writer)?;
         if offset >= self.log_end_offset() {
-            // An epoch that began at the end has no batch: its leader appended nothing. Batches of an
-            // earlier epoch may follow from a leader that never heard of it.
+            // An epoch that starts at the log end has no batches. Drop it, because a leader that never saw it may send
+            // batches of an earlier epoch.
             let end = self.log_end_offset();
             writer.epochs_dirty |= self.epochs.write().truncate_from_end(end);
             return Ok(());
@@ -37,7 +37,7 @@ impl Log {
             return Err(self.out_of_range(offset));
         };
         let target = Arc::clone(&segments[at]);
-        // All that can fail without consequence comes first.
+        // Do the steps that can fail harmlessly first.
         target.hold_for_write()?;
         let directory = disk::open(&self.files.dir())?;
         let cut = find_cut(&target, offset, self.config.load().index_interval_bytes)?;
@@ -75,13 +75,13 @@ impl Log {
             .and_then(|()| disk::sync_open_dir(&directory, &self.files.dir()))
             .and_then(|()| shortening.apply())
             .and_then(|()| disk::sync_data(&*target.hold_for_write()?, &path))
-            // Of an active segment memory tells what was aborted.
+            // An active segment keeps its aborted transactions in memory.
             .and_then(|()| disk::remove(&target.path(FileKind::TransactionIndex)));
         shortened.map_err(|error| self.fail(&error))
     }
 
-    /// Removes everything and begins anew at `offset`: what a follower does whose leader no longer has
-    /// its log end, and a voter that installs a snapshot.
+    /// Removes all records and restarts the log at `offset`. Used by a follower whose log ends below the leader's log
+    /// start offset, and by a voter that installs a snapshot.
     pub fn truncate_fully_and_start_at(&self, offset: Offset) -> Result<(), StorageError> {
         let _structure = self.structure.lock();
         let mut writer = self.writer.lock();
@@ -128,7 +128,7 @@ impl Log {
         }
     }
 
-    /// Checkpoints that were written before the log ends at `end` must not be believed after it.
+    /// Overrides the directory checkpoints written before the truncation to `end`.
     fn tell_before_end(&self, end: Offset) -> Result<(), StorageError> {
         let until_now = self.bounds();
         let now = Bounds {
@@ -141,8 +141,8 @@ impl Log {
         self.own_checkpoint.tell(&self.files.dir(), now, until_now)
     }
 
-    /// The offsets of the shorter log. Whoever sees the next generation sees these, and files that
-    /// change only after it; whoever began under an older one looks again.
+    /// Publishes the truncated offsets. A reader that sees the next generation sees them, and files change only
+    /// afterwards. A reader that began in an older generation retries.
     fn lower_end(&self, writer: &mut Writer, end: Offset) {
         self.durable
             .store(self.durable_offset().min(end).0, Ordering::Release);
@@ -197,7 +197,7 @@ impl Log {
     }
 }
 
-/// Where a segment is to be cut, and what it is then.
+/// The position of a truncation in a segment, and the segment's state after it.
 struct Cut {
     position: u64,
     /// The offset after the last batch kept; the segment's base offset when none is.
@@ -238,8 +238,8 @@ fn find_cut(segment: &Segment, offset: Offset, interval: u32) -> Result<Cut, Sto
     Ok(cut)
 }
 
-/// Removes the files of segments. The `.log` goes first: what is left without one goes when the log is opened, but a
-/// segment that had lost its transaction index would show records of aborted transactions as if they counted.
+/// Removes the files of segments, the `.log` first. Orphaned files are removed when the log is opened, but a segment
+/// without its transaction index would expose aborted records as committed.
 fn remove_segments<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>) -> Result<(), StorageError> {
     for segment in segments {
         segment.close();

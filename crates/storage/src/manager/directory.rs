@@ -36,7 +36,7 @@ use crate::{
 };
 
 const LOCK_FILE: &str = ".lock";
-/// What may lie in a directory that counts as empty: file systems and interrupted formatting put it there.
+/// Entries that an empty directory may contain. File systems and interrupted formatting create them.
 const NOT_COUNTED: [&str; 3] = ["lost+found", LOCK_FILE, "meta.properties.tmp"];
 
 /// A log directory in use by this process.
@@ -48,7 +48,7 @@ pub(super) struct DataDirectory {
     new: bool,
     /// Held for as long as the directory is in use; the kernel lets go of it when the process ends.
     _lock: File,
-    /// The directory itself, held open: another one in its place has another inode.
+    /// An open handle of the directory, used to detect by inode that it was replaced.
     itself: File,
     /// See [`syncfs::is_dependable`].
     has_syncfs: bool,
@@ -56,36 +56,36 @@ pub(super) struct DataDirectory {
     pub(super) device: Option<u64>,
     health: Arc<DirectoryHealth>,
     checkpoints: Mutex<Checkpoints>,
-    /// The broker epoch that the directory says it was last used under.
+    /// The broker epoch recorded in the directory.
     epoch: Mutex<Option<BrokerEpoch>>,
 }
 
-/// What the checkpoint files say, and what they must not say for longer.
+/// The contents of the checkpoint files, and the entries that are stale.
 #[derive(Debug, Default)]
 struct Checkpoints {
     /// `None` until this process has written them.
     written: Option<Vec<CheckpointEntry>>,
     /// Entries of partitions that did not open: kept, since the next start may open them.
     offline: CheckpointedOffsets,
-    /// Names that were given up since the files were written. Until they are written again, no other
-    /// partition may take such a name: it would inherit the offsets.
+    /// Names released since the files were written. They cannot be reused until the next write, because the new
+    /// partition would inherit the offsets.
     given_up: BTreeSet<PartitionName>,
-    /// Names of partitions that the files speak of, and that are not here: lost, not given up.
+    /// Partitions that are in the checkpoint files but have disappeared without being deleted.
     vanished: BTreeSet<PartitionName>,
 }
 
-/// What the checkpoint files say of the partitions of one directory.
+/// The checkpointed offsets of one directory's partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct CheckpointedOffsets {
     pub(super) recovery_points: OffsetsByPartition,
     pub(super) log_starts: OffsetsByPartition,
     /// Where the dirty part of compacted logs begins.
     pub(super) first_dirty: OffsetsByPartition,
-    /// Whose the offsets are, where it is known: an earlier version did not note it.
+    /// The topic id of each entry, if known. Earlier versions did not record it.
     pub(super) topic_ids: TopicIdsByPartition,
 }
 
-/// What the checkpoint files say of one partition.
+/// The checkpointed offsets of one partition.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct PartitionOffsets {
     pub(super) topic_id: Option<TopicId>,
@@ -94,17 +94,18 @@ pub(super) struct PartitionOffsets {
     pub(super) first_dirty: Option<Offset>,
 }
 
-/// A partition and what is said of it. Of two for one partition the later one counts, in each file that it has something for.
+/// A partition and its offsets. If a partition has two entries, the later one wins in each file for which it has a
+/// value.
 pub(super) type CheckpointEntry = (PartitionName, PartitionOffsets);
 
 impl CheckpointedOffsets {
-    /// Every partition that one of the files names an offset of.
+    /// Every partition with an offset in any of the files.
     pub(super) fn names(&self) -> impl Iterator<Item = &PartitionName> {
         let files = [&self.recovery_points, &self.log_starts, &self.first_dirty];
         files.into_iter().flat_map(OffsetsByPartition::keys)
     }
 
-    /// What is said of one partition.
+    /// The offsets of one partition.
     pub(super) fn of(&self, name: &PartitionName) -> PartitionOffsets {
         PartitionOffsets {
             topic_id: self.topic_ids.get(name).copied(),
@@ -114,7 +115,7 @@ impl CheckpointedOffsets {
         }
     }
 
-    /// Takes over what `offsets` say of a partition.
+    /// Sets a partition's entries from `offsets`.
     pub(super) fn insert(&mut self, name: &PartitionName, offsets: PartitionOffsets) {
         for (file, offset) in [
             (&mut self.recovery_points, offsets.recovery_point),
@@ -150,14 +151,14 @@ impl CheckpointedOffsets {
     }
 }
 
-/// How a log directory was found.
+/// The state of a log directory at startup.
 #[derive(Debug)]
 pub(super) struct Found {
     /// It was empty and is formatted now.
     pub(super) new: bool,
-    /// The last process closed it, and says under which epoch.
+    /// The clean-shutdown marker, if the last process wrote one.
     pub(super) clean: Option<CleanShutdown>,
-    /// The kernel has not been booted since.
+    /// Whether the machine has not rebooted since the directory was last used.
     pub(super) same_boot: bool,
     /// The broker epoch under which it was last in use, where that is known.
     pub(super) epoch: Option<BrokerEpoch>,
@@ -171,9 +172,9 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// Whether a deletion of ours has taken the partition's name, which the checkpoint files have not noted any
-    /// more: of this topic, where it is known. What is stray says nothing. It is kept for a day, in which the
-    /// replica may have come back and vanished; and one without identity was put aside because it is missed.
+    /// Whether this broker deleted the partition (of this topic, if the id is known) after the last checkpoint. A stray
+    /// is no evidence of deletion: the replica may have come back and disappeared since, and a stray without a topic id
+    /// is itself a missing replica.
     pub(super) fn was_deleted(&self, name: &PartitionName, topic_id: Option<TopicId>) -> bool {
         self.suffixed.iter().any(|(suffix, path)| {
             let entry = path.file_name().and_then(|entry| entry.to_str());
@@ -186,8 +187,8 @@ impl Listing {
 }
 
 impl DataDirectory {
-    /// Creates the directory if it is absent, locks it, and checks whose it is. Nothing in it is changed
-    /// but for the lock file: another directory may yet be refused.
+    /// Creates the directory if necessary, locks it and validates its identity. Only the lock file is written, because
+    /// another directory may still be rejected.
     pub(super) fn open(
         path: &Path,
         cluster_id: Option<&ClusterId>,
@@ -227,7 +228,7 @@ impl DataDirectory {
         })
     }
 
-    /// Takes the directory into use: formats a new one, and takes the last process's marker from another.
+    /// Starts using the directory: formats a new one, or consumes the clean-shutdown marker of an existing one.
     pub(super) fn take_over(
         &self,
         cluster_id: Option<&ClusterId>,
@@ -246,7 +247,7 @@ impl DataDirectory {
         let last_boot = read_last_boot(path).map_err(io)?;
         let noted = read_last_epoch(path).map_err(io)?;
         let clean = take_marker(path).map_err(io)?;
-        // An earlier version says it only where it has closed the directory.
+        // Earlier versions recorded the epoch only on a clean shutdown.
         let epoch = noted.max(clean.as_ref().and_then(|clean| clean.broker_epoch));
         *self.epoch.lock() = noted;
         if let Some(epoch) = epoch {
@@ -264,15 +265,15 @@ impl DataDirectory {
         Ok(found)
     }
 
-    /// Notes the kernel's run, once there is no loss that is not told yet: until then each start after an unclean
-    /// stop finds another run's id, or none.
+    /// Records the boot id, once all losses have been reported. Until then, every startup after an unclean shutdown
+    /// finds a different id or none.
     pub(super) fn note_boot(&self, boot_id: &str) -> Result<(), StorageError> {
         let path = &self.path;
         let last_boot = read_last_boot(path).map_err(StorageError::io("read", path))?;
         if last_boot.is_some_and(|last| same_boot(&last, boot_id)) {
             return Ok(());
         }
-        // On a full disk the older boot id stays, which no later boot has: that is the safe side.
+        // On a full disk the old boot id remains. That is safe, because no later boot has it.
         match write_last_boot(path, boot_id).map_err(StorageError::io("write", path)) {
             Err(error) if error.is_exhaustion() => {
                 tracing::warn!(%error, "the boot id was not noted");
@@ -282,8 +283,8 @@ impl DataDirectory {
         }
     }
 
-    /// Notes, durably, that the directory is used under this broker epoch. Where there is no room for it, the older one
-    /// stays: then the directory counts as a copy from the past, which is the safe side.
+    /// Durably records the broker epoch. On a full disk the old epoch remains, which is safe: the directory is treated
+    /// as an old copy.
     pub(super) fn note_epoch(&self, epoch: BrokerEpoch) -> Result<(), StorageError> {
         let mut noted = self.epoch.lock();
         if *noted == Some(epoch) {
@@ -302,7 +303,7 @@ impl DataDirectory {
         }
     }
 
-    /// Forgets the kernel's run: something is lost, whatever became of the page cache.
+    /// Removes the boot id, because data was lost regardless of whether the page cache survived.
     pub(super) fn forget_boot(&self) -> Result<(), StorageError> {
         forget_last_boot(&self.path).map_err(StorageError::io("remove the boot id of", &self.path))
     }
@@ -327,8 +328,8 @@ impl DataDirectory {
         self.health.failure().is_some()
     }
 
-    /// Takes the directory offline where its path leads elsewhere, or it cannot be written any more. Logs
-    /// that are idle would not notice; and files that are open would work on in a directory that is gone.
+    /// Takes the directory offline if its path now points elsewhere or it is no longer writable. Idle logs would not
+    /// notice, and open files would keep working in a removed directory.
     pub(super) fn probe(&self) {
         if !self.is_offline()
             && let Err(error) = self.look()
@@ -352,7 +353,7 @@ impl DataDirectory {
             .map_err(|errno| StorageError::io("write to", &self.path)(errno.into()))
     }
 
-    /// Adds the cluster id to a directory that has none yet; refuses another one.
+    /// Adds the cluster id to a directory without one. Fails if it has a different id.
     pub(super) fn learn_cluster_id(&self, cluster_id: Option<&ClusterId>) -> Result<(), OpenError> {
         let Some(cluster_id) = cluster_id else {
             return Ok(());
@@ -368,7 +369,7 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// What lies in the directory.
+    /// Lists the directory's entries.
     pub(super) fn list(&self) -> Result<Listing, StorageError> {
         let io = |source| StorageError::io("list", &self.path)(source);
         let mut listing = Listing::default();
@@ -391,9 +392,9 @@ impl DataDirectory {
         names::partition_dir(&self.path, name)
     }
 
-    /// Reads the checkpoint files. One that cannot be read says nothing: recovery then looks at more
-    /// than it would have to, log starts fall back to where the first segment begins, and a compacted
-    /// log is dirty from there on; what has vanished may be anybody's.
+    /// Reads the checkpoint files, treating an unreadable one as empty. Recovery then scans more than necessary, log
+    /// start offsets fall back to the first segment, compacted logs are dirty from there, and a missing replica's topic
+    /// id is unknown.
     pub(super) fn read_checkpoints(&self) -> CheckpointedOffsets {
         let offsets = |file| usable(read_offsets(&self.path.join(file)));
         CheckpointedOffsets {
@@ -404,22 +405,22 @@ impl DataDirectory {
         }
     }
 
-    /// Keeps what the checkpoint files said of a partition that did not open.
+    /// Retains the checkpointed offsets of a partition that failed to open.
     pub(super) fn keep_offline(&self, name: &PartitionName, offsets: PartitionOffsets) {
         self.checkpoints.lock().offline.insert(name, offsets);
     }
 
-    /// What is kept of a partition that did not open.
+    /// The retained offsets of a partition that failed to open.
     pub(super) fn offline_offsets(&self, name: &PartitionName) -> PartitionOffsets {
         self.checkpoints.lock().offline.of(name)
     }
 
-    /// The partition is open: from now on its log tells its offsets.
+    /// Drops the retained offsets of a partition that is now open.
     pub(super) fn forget_offline(&self, name: &PartitionName) {
         self.checkpoints.lock().offline.remove(name);
     }
 
-    /// Notes that the partition's directory has lost its name.
+    /// Records that the partition's directory was renamed and its name released.
     pub(super) fn give_up(&self, name: &PartitionName) {
         let mut checkpoints = self.checkpoints.lock();
         checkpoints.offline.remove(name);
@@ -427,25 +428,24 @@ impl DataDirectory {
         checkpoints.given_up.insert(name.clone());
     }
 
-    /// Notes that the partition was here, and is not. The checkpoint files go on speaking of it, so that the
-    /// next start knows it too.
+    /// Records that the partition is missing. It stays in the checkpoint files, so that the next startup knows too.
     pub(super) fn miss(&self, name: &PartitionName, offsets: PartitionOffsets) {
         let mut checkpoints = self.checkpoints.lock();
         checkpoints.offline.insert(name, offsets);
         checkpoints.vanished.insert(name.clone());
     }
 
-    /// Whether a partition of this name was here and has vanished, of this topic or of one that is not known.
+    /// Whether a partition with this name is missing and belonged to this topic or an unknown one.
     pub(super) fn misses(&self, name: &PartitionName, topic_id: TopicId) -> bool {
         self.vanished_of(name, topic_id) == Some(true)
     }
 
-    /// Whether what has vanished under the name is known to have been another topic's.
+    /// Whether the missing partition with this name is known to have belonged to another topic.
     pub(super) fn misses_another(&self, name: &PartitionName, topic_id: TopicId) -> bool {
         self.vanished_of(name, topic_id) == Some(false)
     }
 
-    /// Whether what has vanished under the name may have been this topic's; `None` where nothing has.
+    /// Whether the missing partition with this name may have belonged to this topic. `None` if none is missing.
     fn vanished_of(&self, name: &PartitionName, topic_id: TopicId) -> Option<bool> {
         let checkpoints = self.checkpoints.lock();
         let known = checkpoints.offline.topic_ids.get(name);
@@ -458,18 +458,18 @@ impl DataDirectory {
         self.checkpoints.lock().vanished.iter().cloned().collect()
     }
 
-    /// Whether names were given up that the checkpoint files still speak of.
+    /// Whether the checkpoint files still contain released names.
     pub(super) fn has_given_up(&self) -> bool {
         !self.checkpoints.lock().given_up.is_empty()
     }
 
-    /// Whether the checkpoint files may still speak of an earlier holder of the name.
+    /// Whether the checkpoint files may still contain an earlier partition with this name.
     pub(super) fn is_given_up(&self, name: &PartitionName) -> bool {
         self.checkpoints.lock().given_up.contains(name)
     }
 
-    /// Writes the checkpoint files whose contents have changed. `open_logs` is asked under the lock, so that an older answer
-    /// never replaces a newer one. While it keeps its order, nothing is sorted for a file that stays as it is.
+    /// Writes the checkpoint files whose contents have changed. `open_logs` is called under the lock, so older offsets
+    /// never replace newer ones. If its order is stable, nothing is sorted for an unchanged file.
     pub(super) fn write_checkpoints(
         &self,
         open_logs: impl FnOnce() -> Vec<CheckpointEntry>,
@@ -477,13 +477,13 @@ impl DataDirectory {
         let mut checkpoints = self.checkpoints.lock();
         let mut next = checkpoints.offline.entries();
         next.append(&mut open_logs());
-        // Until all are written nothing is known of the files.
+        // The files' contents are unknown until all writes have succeeded.
         let written = checkpoints
             .written
             .take()
             .filter(|_| checkpoints.given_up.is_empty());
         let written = written.as_deref();
-        // Before the others: an offset must never be taken for another topic's.
+        // Topic ids are written first, so that an offset is never attributed to another topic.
         self.write_checkpoint(TOPIC_IDS, written, &next, |said| said.topic_id)?;
         self.write_checkpoint(LOG_START_OFFSETS, written, &next, |said| said.log_start)?;
         self.write_checkpoint(CLEANER_OFFSETS, written, &next, |said| said.first_dirty)?;
@@ -521,7 +521,7 @@ impl DataDirectory {
     }
 }
 
-/// What a checkpoint file says; nothing where it cannot be read.
+/// The contents of a checkpoint file, or the default if it is unreadable.
 fn usable<T: Default>(read: Result<Option<T>, CheckpointError>) -> T {
     let read = read.unwrap_or_else(|error| {
         tracing::error!(%error, "checkpoint file is not usable");

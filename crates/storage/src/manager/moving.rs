@@ -1,13 +1,12 @@
-//! Moving a log to another log directory (KIP-113): a *future* log is filled from the current one, and takes
-//! its place once it holds the same.
+//! Moving a log to another log directory (KIP-113). A *future* log is copied from the current log and replaces it once
+//! it has caught up.
 //!
-//! The swap is two renames, each durable before the next: the current directory gives up its name, the
-//! future one takes it. A process that dies in between leaves the future alone; whether it is the replica
-//! then is for the metadata to say, which must name the new directory before the first rename. So there are
-//! never two directories that claim to be the replica, and never none that has everything.
+//! The swap is two renames, and the first is durable before the second: the current directory releases its name, then
+//! the future directory takes it. A crash in between leaves only the future log. The metadata then decides whether it
+//! is the replica, so it must name the new directory before the first rename. As a result, two directories never both
+//! claim to be the replica, and one always has all the data.
 //!
-//! Until both are durable the old log lies aside: should the new directory turn out not to hold what it took over,
-//! there is a copy left.
+//! The old log is kept as a stray until both renames are durable, in case the new directory loses the data.
 
 use std::{collections::HashMap, fs, path::Path, sync::Arc};
 
@@ -31,15 +30,15 @@ use crate::{
     partition_metadata,
 };
 
-/// Wishes that are remembered at most: they come from clients, for partitions that may never exist.
+/// The maximum number of remembered directory preferences. Clients set them, possibly for partitions that never exist.
 const WISHES_MAX: usize = 10_000;
 
-/// Where partitions are wanted that are not here yet. Gone with the process, as in Kafka.
+/// The preferred log directories of partitions that are not on this broker yet. As in Kafka, they are not persisted.
 #[derive(Debug, Default)]
 pub(super) struct Wishes(Mutex<HashMap<PartitionName, DirectoryId>>);
 
 impl Wishes {
-    /// The wish for the partition, which is fulfilled now.
+    /// Removes and returns the partition's preferred directory.
     pub(super) fn take(&self, name: &PartitionName) -> Option<DirectoryId> {
         self.0.lock().remove(name)
     }
@@ -56,12 +55,12 @@ impl Wishes {
     }
 }
 
-/// What a path names among `log.dirs`.
+/// The result of looking up a path in `log.dirs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NamedDirectory {
     /// A directory that can be used.
     Online(DirectoryId),
-    /// A configured directory that cannot.
+    /// A configured directory that is offline.
     Offline,
     /// Not a configured directory.
     Unknown,
@@ -79,12 +78,12 @@ impl LogManager {
         }
     }
 
-    /// Whether the partition's name leaves room for what the future directory's adds to it (KAFKA-4893).
+    /// Whether the partition's name is short enough for the future directory's suffix (KAFKA-4893).
     pub fn may_move(topic: &TopicName, partition: PartitionIndex) -> bool {
         may_have_future(&(topic.clone(), partition))
     }
 
-    /// Remembers where a partition is to be made that is not here yet.
+    /// Sets the preferred directory of a partition that is not on this broker yet.
     pub fn wish(&self, topic: &TopicName, partition: PartitionIndex, directory: DirectoryId) {
         self.wishes.remember((topic.clone(), partition), directory);
     }
@@ -96,14 +95,14 @@ impl LogManager {
         Some((Arc::clone(&future.log), self.directories[future.directory].id()))
     }
 
-    /// Whether the log is being moved: compaction waits meanwhile, or the copy might keep what a tombstone,
-    /// gone before it was copied, had deleted.
+    /// Whether the log is being moved. Compaction pauses meanwhile, because it could remove a tombstone before it is
+    /// copied, and the copy would keep the deleted key.
     pub(super) fn is_moving(&self, partition: TopicPartition) -> bool {
         self.replicas.read().futures.contains_key(&partition)
     }
 
-    /// Makes a future log of an open log, empty, in the directory `to`; the one that is there already
-    /// where it lies in that directory. It is the caller's to fill.
+    /// Creates an empty future log for an open log in the directory `to`, or returns the one that already exists there.
+    /// The caller copies the records.
     pub fn begin_move(&self, partition: TopicPartition, to: DirectoryId) -> Result<Arc<Log>, StorageError> {
         let Some(name) = self.name_of(partition) else {
             return Err(self.not_here());
@@ -120,7 +119,7 @@ impl LogManager {
         let current = self.usable(partition)?.ok_or_else(|| self.not_here())?;
         let directory = self.online(to).ok_or(StorageError::Offline { directory: to })?;
         let home = &self.directories[directory];
-        // In the way at the end it would be met too late: the metadata names the new directory by then.
+        // Clear the name now. At the swap it would be too late, because the metadata already names the new directory.
         self.free_place(directory, &name)?;
         let dir = suffixed_dir(home.path(), &name, Suffix::Future);
         let made = disk::create_dir(&dir)
@@ -143,7 +142,7 @@ impl LogManager {
             Ok((log, _)) => Arc::new(log),
             Err(error) => {
                 home.health().note(&error);
-                // The next start removes it otherwise: a future without a current log is none.
+                // If this fails, the next startup removes the directory.
                 let _ = fs::remove_dir_all(&dir);
                 return Err(error);
             }
@@ -159,7 +158,7 @@ impl LogManager {
         Ok(log)
     }
 
-    /// Gives up the move of a partition: its future log goes. Without one nothing happens.
+    /// Cancels a partition's move, if any, and removes its future log.
     pub fn cancel_move(&self, partition: TopicPartition) -> Result<(), StorageError> {
         let Some(name) = self.name_of(partition) else {
             return Ok(());
@@ -202,12 +201,12 @@ impl LogManager {
         Ok(())
     }
 
-    /// Puts the future log of a partition in the place of the current one, which goes after its log's
-    /// `file.delete.delay.ms`. The caller has seen to it that these two hold the same, that the future is
-    /// durable, that nothing is appended meanwhile, and that the metadata names the new directory. Refused
-    /// where they are not, or no longer, the partition's current and future log.
+    /// Replaces a partition's current log with its future log. The old log is removed after its `file.delete.delay.ms`.
+    /// The caller must ensure that both have the same records, the future log is durable, nothing is appended
+    /// concurrently, and the metadata names the new directory. Fails if the two are no longer the partition's current
+    /// and future logs.
     ///
-    /// After an error the current log is where it was, or the replica has failed; what is left of it is kept as
+    /// After an error, either the current log is unchanged, or the replica has failed and its files are kept as a
     /// stray.
     pub fn complete_move(
         &self,
@@ -262,15 +261,15 @@ impl LogManager {
         if let Err(error) = swapped {
             let back = old_home.partition_dir(&name);
             if let Err(again) = current.log.rename_dir(&back).and_then(|()| old_home.sync()) {
-                // What is left is a future that has everything, where the metadata has the replica.
+                // A complete future log remains in the directory that the metadata names.
                 old_home.health().fail(&again);
             } else {
                 forget_reason(&back);
             }
             return Err(error);
         }
-        // Without it the name may not survive a power loss, but the directory and what it is would, as a future
-        // in the place that the metadata names; and if they do not, the old log is there.
+        // Without this sync the rename may not survive a power loss. The data would still be there as a future log in
+        // the directory that the metadata names, and failing that, the old log still exists.
         let durable = new_home
             .sync()
             .inspect_err(|error| new_home.health().note(error))
@@ -301,7 +300,7 @@ impl LogManager {
         Ok(())
     }
 
-    /// Has the new directory ready for a copy that takes its current log's place.
+    /// Prepares the new directory for the swap.
     fn prepare_place(&self, current: &Log, future: &Hosted) -> Result<(), StorageError> {
         self.free_place(future.directory, &future.name)?;
         if self.directories[future.directory].is_given_up(&future.name) {
@@ -313,8 +312,8 @@ impl LogManager {
         future.log.tell_start()
     }
 
-    /// Lets go of the log that another has taken the place of. It is kept where the other may not be `durable`, until a
-    /// start finds that one whole.
+    /// Disposes of the replaced log. If the new log is not `durable`, the old one is kept until a startup finds the new
+    /// one intact.
     fn discard_moved_away(&self, moved_away: &Hosted, aside: &Path, durable: bool) {
         let Hosted { log, name, directory } = moved_away;
         let to = suffixed_dir(self.directories[*directory].path(), name, Suffix::Delete);
@@ -337,8 +336,8 @@ impl LogManager {
         replicas.futures.contains_key(&partition) && !replicas.has_current(partition)
     }
 
-    /// Keeps a future log aside that has no current one; that one is missed no longer. The caller holds the
-    /// lock on the name.
+    /// Marks a future log without a current log as stray, and clears the current log's missing state. The caller holds
+    /// the name lock.
     pub(super) fn put_future_aside(
         &self,
         partition: TopicPartition,
@@ -352,8 +351,8 @@ impl LogManager {
         Ok(())
     }
 
-    /// Makes a future log the replica that has no current log here: the last run ended in the middle of a
-    /// swap. The caller holds the lock on the name, and the metadata names the future's directory.
+    /// Completes a swap that a crash interrupted, by making the future log the replica. The caller holds the name lock,
+    /// and the metadata names the future log's directory.
     pub(super) fn finish_swap(&self, partition: TopicPartition) -> Result<Arc<Log>, StorageError> {
         let future = self.replicas.read().futures.get(&partition).cloned();
         let future = future.ok_or_else(|| self.not_here())?;

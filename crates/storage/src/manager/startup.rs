@@ -1,7 +1,7 @@
-//! Opening the log directories: whose they are, how they were left, and every log in them.
+//! Startup: validates the log directories, determines how they were shut down, and opens their logs.
 //!
-//! Logs open in parallel, a bounded number per directory. One that does not open costs its replica,
-//! not the broker: it is reported, kept where it is, and counts as offline.
+//! Logs open in parallel, a bounded number per directory. A log that fails to open does not stop the broker. It is
+//! reported, left in place and treated as offline.
 
 mod damage;
 
@@ -41,45 +41,44 @@ use crate::{
     recovery::RecoveryReport,
 };
 
-/// How the last process left the directories, and what became of their logs.
+/// The shutdown state of the log directories and the result of opening their logs.
 #[derive(Debug)]
 pub struct StartupReport {
-    /// Replicas that may lack something that was durable: they leave the ISR while another member of
-    /// ISR or ELR lives.
+    /// Replicas that may have lost durable records. They leave the ISR if another member of the ISR or ELR is alive.
     pub damaged: Vec<TopicPartition>,
-    /// Replicas that did not open: offline until they are deleted or marked stray, and created again;
-    /// where only space or descriptors lacked, until they are created again.
+    /// Replicas that failed to open. They stay offline until they are deleted or marked stray and then recreated. If
+    /// only disk space or file descriptors ran out, creating them again is enough.
     pub failed: Vec<(TopicPartition, StorageError)>,
-    /// Directories of partitions that lost their topic id and were put aside.
+    /// Partition directories that lost their topic id and were marked stray.
     pub unidentified: Vec<PathBuf>,
     /// Directories on failing disks: their replicas are offline, the broker runs on the others.
     pub offline_directories: Vec<(PathBuf, OpenError)>,
     /// Every directory was closed cleanly, or is new.
     pub clean: bool,
-    /// The broker epoch under which the last process closed them: all of them, and all under the same.
+    /// The broker epoch of the last clean shutdown, if all directories were closed in the same epoch.
     pub previous_broker_epoch: Option<BrokerEpoch>,
-    /// The broker epoch under which each directory was last in use, in the order of [`LogManager::directories`];
-    /// `None`: not known. A directory with one that is older than the broker's registration is a copy from the past.
+    /// The broker epoch in which each directory was last used, if known, in the order of [`LogManager::directories`].
+    /// An epoch older than the broker's registration means that the directory is an old copy.
     pub log_dir_epochs: Vec<Option<BrokerEpoch>>,
-    /// The kernel has not been booted since [`LogManager::losses_are_known`], or the directories are new: what was
-    /// in the page cache is not lost.
+    /// Whether the page cache has survived: the machine has not rebooted since [`LogManager::losses_are_known`], or the
+    /// directories are new.
     pub same_boot: bool,
     /// Bytes that recovery read.
     pub scanned_bytes: u64,
-    /// Bytes that recovery wrote again, since nothing said that they are on the disk.
+    /// Bytes that recovery rewrote because they were not known to be on disk.
     pub rewritten_bytes: u64,
     /// Bytes of torn tails that recovery cut off.
     pub bytes_cut: u64,
 }
 
-/// A partition directory, as its loading left it.
+/// The result of loading a partition directory.
 enum Loaded {
     Open(TopicPartition, Arc<Log>, RecoveryReport),
     Failed(TopicPartition, StorageError),
     Unidentified(PathBuf),
-    /// It held nothing and is gone.
+    /// The directory was empty and has been removed.
     Empty,
-    /// On its way here from another directory.
+    /// A future log of a replica that is moving to this directory.
     Future(
         TopicPartition,
         Result<(Arc<Log>, RecoveryReport), StorageError>,
@@ -88,13 +87,13 @@ enum Loaded {
 }
 
 impl LogManager {
-    /// The controller has heard what the [`StartupReport`] says of losses: the next start need not say it again.
-    /// Blocking.
+    /// Records that the controller has received the losses in the [`StartupReport`], so that the next startup does not
+    /// report them again. Blocking.
     pub fn losses_are_known(&self) -> Result<(), StorageError> {
         let open: Vec<Arc<Log>> = {
             let replicas = self.replicas.read();
             let logs = replicas.open_logs().map(|(_, hosted)| &hosted.log);
-            // One that has failed goes on to say it: the next start opens it.
+            // A failed log keeps its marker, and the next startup reports it.
             logs.filter(|log| !log.has_failed()).cloned().collect()
         };
         open.iter().try_for_each(|log| log.forget_loss())?;
@@ -104,14 +103,14 @@ impl LogManager {
             .try_for_each(|directory| directory.note_boot(&self.boot_id))
     }
 
-    /// The controller has registered the broker under `epoch`: every directory remembers it, so that a copy from an
-    /// earlier registration is known by it. To be called before any replica takes its role. Blocking.
+    /// Records the broker's registration epoch in every directory, so that an old copy of a directory can be detected.
+    /// Call it before any replica becomes a leader or follower. Blocking.
     pub fn note_broker_epoch(&self, epoch: BrokerEpoch) -> Result<(), StorageError> {
         *self.broker_epoch.lock() = Some(epoch);
         self.note_epoch_where_it_lacks()
     }
 
-    /// Tells the directories the broker epoch that had no room for it before.
+    /// Retries writing the broker epoch to directories that were full.
     pub(super) fn note_epoch_where_it_lacks(&self) -> Result<(), StorageError> {
         let Some(epoch) = *self.broker_epoch.lock() else {
             return Ok(());
@@ -126,9 +125,9 @@ impl LogManager {
         noted
     }
 
-    /// Opens the log directories of a broker, formatting empty ones, and every log in them. Refused
-    /// before anything is changed: a directory of another node or cluster, one that another process
-    /// uses, one that holds other things but no `meta.properties`, two of the same id.
+    /// Opens a broker's log directories and their logs, formatting empty directories. Fails before changing anything if
+    /// a directory belongs to another node or cluster, is in use by another process, is non-empty without a
+    /// `meta.properties`, or has the same id as another.
     pub fn open(config: ManagerConfig, boot_id: &str) -> Result<(Arc<Self>, StartupReport), OpenError> {
         let limit = descriptors::raise_limit();
         let bell = Arc::new(Bell::default());
@@ -171,8 +170,8 @@ impl LogManager {
         };
         manager.load_all(&found, &mut report)?;
         if !report.damaged.is_empty() {
-            // A start after this one must say so too, unless the controller has heard of it by then: the checkpoints of the
-            // shorter logs no longer will.
+            // The next startup must report the loss too, unless the controller has received it by then. The checkpoints
+            // of the shortened logs will no longer show it.
             for directory in &manager.directories {
                 match directory.forget_boot() {
                     Err(error) if error.is_exhaustion() || error.is_failing_disk() => {
@@ -185,7 +184,7 @@ impl LogManager {
         for directory in 0..manager.directories.len() {
             match manager.checkpoint_directory(directory) {
                 Err(error) if error.is_exhaustion() => tracing::warn!(%error, "checkpoint put off"),
-                // The directory is offline; its replicas are, and no others.
+                // Only this directory and its replicas are offline.
                 Err(error) if error.is_failing_disk() => {}
                 other => other?,
             }
@@ -237,7 +236,7 @@ impl LogManager {
                 }
             }
             self.discard_moved_away_copies();
-            // Once it is known which of them have a current log.
+            // Future logs are registered last, once it is known which have a current log.
             for (directory, name, partition, opened, dir) in futures {
                 self.register_future((partition, name, directory), opened, dir, report);
             }
@@ -279,11 +278,11 @@ impl LogManager {
         for (name, loaded) in listing.partitions.iter().zip(&loaded) {
             match loaded {
                 Loaded::Failed(..) => home.keep_offline(name, checkpoints.of(name)),
-                // Nothing of it is served: it is as if it were not there.
+                // Nothing can be served from it, so it counts as missing.
                 Loaded::Empty | Loaded::Unidentified(_) if checkpoints.recovery_points.contains_key(name) => {
                     home.miss(name, checkpoints.of(name));
                 }
-                // It stays where it is, and may be anybody's.
+                // It could not be renamed, and may belong to any topic.
                 Loaded::Unidentified(path) if *path == home.partition_dir(name) => {
                     home.miss(name, checkpoints.of(name));
                 }
@@ -298,7 +297,7 @@ impl LogManager {
             .collect())
     }
 
-    /// Opens a future log. One that does not say whose it is was never filled, and goes.
+    /// Opens a future log. One without a topic id never received data and is removed.
     fn load_future(
         &self,
         home: &DataDirectory,
@@ -376,7 +375,7 @@ impl LogManager {
         };
         match Log::open(&dir, self.config.default_log.clone(), options) {
             Ok((log, report)) if restored && report.lost => {
-                // More than its identity is gone: it is missed.
+                // It lost records as well as its topic id, so it counts as missing.
                 if let Err(error) = log.close(false) {
                     tracing::debug!(dir = %dir.display(), %error, "a log that is not used did not close");
                 }
@@ -413,7 +412,8 @@ impl LogManager {
                 report.scanned_bytes += recovery.scanned_bytes;
                 report.rewritten_bytes += recovery.rewritten_bytes;
                 report.bytes_cut += recovery.bytes_cut;
-                // Also where another directory holds the replica whole: nobody knows yet which of them counts.
+                // This applies even if another directory has an intact copy, because it is not yet known which is the
+                // replica.
                 if recovery.lost && !report.damaged.contains(&partition) {
                     report.damaged.push(partition);
                 }
@@ -440,8 +440,8 @@ impl LogManager {
         }
     }
 
-    /// A future with a current log is only a copy. One without may be the replica, where the last run ended
-    /// in the middle of a swap: what it lacks is missing then.
+    /// Registers a future log. With a current log, it is only a copy. Without one, the process may have stopped during
+    /// the swap and it may be the replica, so its losses count.
     fn register_future(
         &self,
         (partition, name, directory): (TopicPartition, PartitionName, usize),
@@ -492,8 +492,8 @@ impl LogManager {
 }
 
 impl LogManager {
-    /// Up to where the current log of a partition was compacted; the furthest where it is contested. Tombstones
-    /// below may be gone: a copy that ends earlier would keep what they had deleted.
+    /// The offset up to which the partition's current log is compacted; the highest one if it is contested. Tombstones
+    /// below it may be gone, so a future log that ends earlier would keep deleted keys.
     fn compacted_to(&self, replicas: &Replicas, partition: TopicPartition) -> Option<Offset> {
         if let Some(hosted) = replicas.hosted.get(&partition) {
             return hosted.log.first_dirty_offset();
@@ -542,8 +542,8 @@ impl StartupReport {
 
 type Failing = Vec<(PathBuf, OpenError)>;
 
-/// Checks whose the directories are, before any of them is changed. One on a failing disk is left
-/// out while there is another.
+/// Validates the identity of all directories before changing any. A directory on a failed disk is skipped if another is
+/// usable.
 fn open_directories(
     config: &ManagerConfig,
     bell: &Arc<Bell>,
@@ -562,7 +562,7 @@ fn open_directories(
     Ok((opened, failing))
 }
 
-/// Refuses two directories of one id: the metadata could not tell which of them it names.
+/// Rejects two directories with the same id, which the metadata could not tell apart.
 fn refuse_copies(directories: &[DataDirectory]) -> Result<(), OpenError> {
     for (at, second) in directories.iter().enumerate() {
         if let Some(first) = directories[..at].iter().find(|first| first.id() == second.id()) {
@@ -576,7 +576,7 @@ fn refuse_copies(directories: &[DataDirectory]) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Notes a directory on a failing disk; any other error is the whole start's.
+/// Records a directory on a failed disk. Any other error aborts startup.
 fn leave_out(failing: &mut Failing, path: &Path, error: OpenError) -> Result<(), OpenError> {
     if !error.is_failing_disk() {
         return Err(error);

@@ -1,5 +1,4 @@
-//! What a start finds wrong with the directory of a partition, and does about it: records or segments that are gone, and
-//! directories that do not say whose they are.
+//! Handles damaged partition directories at startup: lost records, missing segments and missing topic ids.
 
 use std::{fs, path::Path};
 
@@ -20,7 +19,7 @@ use crate::{
     partition_metadata,
 };
 
-/// Says which records are gone that the log is known to have had.
+/// Logs the loss of records that the log is known to have had.
 pub(super) fn tell_loss((topic, partition): &PartitionName, log: &Log, recovery_point: Option<Offset>) {
     let (log_start, log_end) = (log.log_start_offset(), log.log_end_offset());
     let had = recovery_point.filter(|&had| had > log_end);
@@ -31,8 +30,8 @@ pub(super) fn tell_loss((topic, partition): &PartitionName, log: &Log, recovery_
     );
 }
 
-/// Closes a log that segments are missing from, before its last ones: it could not be a leader, nor ever get them back as
-/// a follower. So it is built anew, once nobody counts on it. Where it is the last copy, somebody has to decide.
+/// Closes a log with missing segments before its last ones. It cannot lead, and would never refetch them as a follower,
+/// so it is rebuilt once the cluster no longer depends on it. If it is the last copy, an operator must decide.
 pub(super) fn refuse_holes(
     home: &DataDirectory,
     name: &PartitionName,
@@ -59,8 +58,7 @@ pub(super) fn refuse_holes(
     Loaded::Failed(id, StorageError::Failed { path: dir, reason })
 }
 
-/// Gives those their place back that were put aside because nothing said whose they are, and that say it now: somebody
-/// has restored the file.
+/// Restores strays that had no topic id and whose file an operator has since restored.
 pub(super) fn return_identified(home: &DataDirectory, listing: &mut Listing) {
     listing.suffixed.retain(|(suffix, path)| {
         if *suffix != Suffix::Stray {
@@ -86,7 +84,7 @@ pub(super) fn return_identified(home: &DataDirectory, listing: &mut Listing) {
     });
 }
 
-/// Writes the topic id again that a partition's directory has lost; the checkpoint files of its log directory tell it.
+/// Rewrites a partition directory's lost topic id from the checkpoint files.
 pub(super) fn restore_identity(dir: &Path, topic_id: TopicId, reason: &str) -> bool {
     match partition_metadata::store(dir, topic_id) {
         Ok(()) => {
@@ -100,7 +98,7 @@ pub(super) fn restore_identity(dir: &Path, topic_id: TopicId, reason: &str) -> b
     }
 }
 
-/// Puts aside what has a partition's name and cannot be served under it.
+/// Marks as stray a directory that has a partition's name but cannot be served.
 pub(super) fn put_aside(
     home: &DataDirectory,
     name: &PartitionName,
