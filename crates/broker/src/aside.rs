@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::PartitionIndex;
-use storage::{AsideLog, LogManager};
+use storage::{StrayLog, LogManager};
 use tokio_util::sync::CancellationToken;
 
 use crate::http::{TransientSeries, label_value};
@@ -27,7 +27,7 @@ pub(crate) async fn show(logs: Arc<LogManager>, shown: TransientSeries, stop: Ca
 }
 
 /// Renders one series per stray directory in Prometheus' text format, or an empty string if there are none.
-fn render(aside: &[AsideLog]) -> String {
+fn render(aside: &[StrayLog]) -> String {
     if aside.is_empty() {
         return String::new();
     }

@@ -52,7 +52,7 @@ pub use state::{
     LeaderState, LogView, PartitionState, Proposal, Role, Transition,
 };
 pub use storage::{
-    AbortedTransaction, CompactionProgress, Joining, OpenTransaction, Origin, Permit, ProducerEntry,
+    AbortedTransaction, CompactionProgress, TransactionVerification, OpenTransaction, Origin, Permit, ProducerEntry,
     RemovalBounds, TimestampedOffset, TransactionGuard,
 };
 pub use time::Now;

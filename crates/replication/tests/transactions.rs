@@ -7,7 +7,7 @@ use protocol::{
     batch::{BatchBuilder, EndMarker, TransactionEnd, TransactionVersion},
 };
 use replication::{
-    AbortedTransaction, Acks, AppendResult, AppendTicket, EndTransaction, FetchRead, Isolation, Joining,
+    AbortedTransaction, Acks, AppendResult, AppendTicket, EndTransaction, FetchRead, Isolation, TransactionVerification,
     Origin, Partition, PartitionAppendError, Permit, ProduceAppend, RoleError,
 };
 use support::{Broker, Cluster, ONE, TWO, append, read_from, replicate, soon};
@@ -30,8 +30,8 @@ async fn brokers(ids: &[BrokerId]) -> (Vec<Broker>, TopicPartition) {
 fn write(partition: &Partition, epoch: i16, base_sequence: i32) -> AppendTicket {
     let joined = partition.join_transaction(PRODUCER, ProducerEpoch(epoch), TransactionVersion::V2);
     let permit = match joined.expect("the producer's epoch is current") {
-        Joining::Open => Permit::Inside,
-        Joining::Ask(guard) => Permit::Begin(guard),
+        TransactionVerification::Open => Permit::Inside,
+        TransactionVerification::Ask(guard) => Permit::Begin(guard),
     };
     write_by(partition, permit, epoch, base_sequence)
 }
@@ -210,7 +210,7 @@ async fn a_guard_ends_with_the_leadership() {
     let [one, two] = &brokers[..] else { panic!() };
     let partition = one.partition(tp);
     let joined = partition.join_transaction(PRODUCER, ProducerEpoch(0), TransactionVersion::V1);
-    let Ok(Joining::Ask(guard)) = joined else {
+    let Ok(TransactionVerification::Ask(guard)) = joined else {
         panic!("{joined:?}");
     };
     assert_eq!(guard.leader_epoch(), LeaderEpoch(0));

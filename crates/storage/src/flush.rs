@@ -67,7 +67,7 @@ struct Requests {
 }
 
 /// A flush to run and its listeners.
-struct Turn {
+struct FlushJob {
     key: LogKey,
     log: Arc<Log>,
     listeners: Vec<Arc<dyn FlushListener>>,
@@ -181,11 +181,11 @@ impl Drop for Flusher {
 }
 
 impl State {
-    fn begin(&mut self, key: LogKey) -> Turn {
+    fn begin(&mut self, key: LogKey) -> FlushJob {
         self.free -= 1;
         let requests = self.logs.get_mut(&key).expect("a queued log has requests");
         requests.running = true;
-        Turn {
+        FlushJob {
             key,
             log: Arc::clone(&requests.log),
             listeners: std::mem::take(&mut requests.listeners),
@@ -200,7 +200,7 @@ impl Shared {
         }
     }
 
-    fn flush(&self, Turn { key, log, listeners }: Turn) {
+    fn flush(&self, FlushJob { key, log, listeners }: FlushJob) {
         let began = Instant::now();
         let result = log.flush().map_err(|error| FlushFailed::Storage(Arc::new(error)));
         metrics::histogram!(metric_names::FLUSH_SECONDS).record(began.elapsed());
@@ -217,7 +217,7 @@ impl Shared {
     }
 
     /// Waits for a log to flush; `None` when there is none left after the shutdown.
-    fn next(&self) -> Option<Turn> {
+    fn next(&self) -> Option<FlushJob> {
         let mut state = self.state.lock();
         loop {
             if state.free > 0

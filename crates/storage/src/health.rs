@@ -10,7 +10,7 @@ use std::{
 use crate::{
     error::StorageError,
     manager::DirectorySpace,
-    space::{FullDisk, Room, Space},
+    space::{FullDisk, SpaceLevel, Space},
 };
 
 /// A callback for when a directory goes offline or its disk space level changes. It runs on the thread that detected
@@ -19,15 +19,15 @@ type Listener = Box<dyn Fn() + Send + Sync>;
 
 /// Notifies a listener of changes in a directory's state. All directories of a broker share one.
 #[derive(Default)]
-pub(crate) struct Bell(OnceLock<Listener>);
+pub(crate) struct DirectoryChangeNotifier(OnceLock<Listener>);
 
-impl fmt::Debug for Bell {
+impl fmt::Debug for DirectoryChangeNotifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Bell")
+        f.write_str("DirectoryChangeNotifier")
     }
 }
 
-impl Bell {
+impl DirectoryChangeNotifier {
     /// Sets the listener. Only the first one is kept.
     pub(crate) fn set(&self, listener: Listener) {
         // A second listener is a caller's bug, and is ignored.
@@ -47,11 +47,11 @@ pub(crate) struct DirectoryHealth {
     path: PathBuf,
     failure: OnceLock<String>,
     space: Space,
-    bell: Arc<Bell>,
+    bell: Arc<DirectoryChangeNotifier>,
 }
 
 impl DirectoryHealth {
-    pub(crate) fn new(path: &Path, bell: Arc<Bell>) -> Self {
+    pub(crate) fn new(path: &Path, bell: Arc<DirectoryChangeNotifier>) -> Self {
         Self {
             path: path.to_owned(),
             failure: OnceLock::new(),
@@ -82,7 +82,7 @@ impl DirectoryHealth {
     }
 
     /// The disk space level of the directory.
-    pub(crate) fn room(&self) -> Room {
+    pub(crate) fn room(&self) -> SpaceLevel {
         self.space.room()
     }
 
@@ -117,7 +117,7 @@ impl DirectoryHealth {
 
     fn tell_room(&self) {
         match self.full() {
-            Some(full) if self.room() == Room::Exhausted => {
+            Some(full) if self.room() == SpaceLevel::Exhausted => {
                 tracing::error!(%full, "nothing is appended any more");
             }
             Some(full) => tracing::warn!(%full, "clients' records are refused or go to other brokers"),

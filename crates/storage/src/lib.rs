@@ -89,13 +89,13 @@ pub use log::{
 };
 pub use log_config::LogConfig;
 pub use manager::{
-    AsideLog, AsideReason, CleanerConfig, CleanupBounds, DeletionClock, DirectorySpace, DirectoryStatus,
-    LogManager, ManagerConfig, NamedDirectory, NewLog, OpenError, RemoveAsideError, ReplicaSize,
+    StrayLog, StrayReason, CleanerConfig, CleanupBounds, DeletionClock, DirectorySpace, DirectoryStatus,
+    LogManager, ManagerConfig, NamedDirectory, NewLog, OpenError, RemoveStrayError, ReplicaSize,
     StartupReport, WallClock,
 };
 pub use paced_file::PacedFile;
 pub use producers::{
-    Joining, OpenTransaction, Origin, Permit, ProducerBatch, ProducerEntry, ProducerError, ProducerState,
+    TransactionVerification, OpenTransaction, Origin, Permit, ProducerBatch, ProducerEntry, ProducerError, ProducerState,
     SequenceCheck, SequenceError, TransactionError, TransactionGuard,
 };
 pub use recovery::RecoveryReport;

@@ -65,7 +65,7 @@ use crate::{
     log_config::LogConfig,
     producers::{ProducerEntry, ProducerState},
     segment::{LogFiles, Segment},
-    space::{FullDisk, Room},
+    space::{FullDisk, SpaceLevel},
 };
 
 /// Segments in the order of their offsets; never empty, the last is the active one.
@@ -306,7 +306,7 @@ impl Log {
     /// Rejects an append if the remaining space is reserved for operations that free space.
     fn check_room(&self) -> Result<(), StorageError> {
         match self.home.get() {
-            Some(home) if home.room() == Room::Exhausted => Err(StorageError::NoSpace {
+            Some(home) if home.room() == SpaceLevel::Exhausted => Err(StorageError::NoSpace {
                 operation: "append to",
                 path: self.dir(),
             }),

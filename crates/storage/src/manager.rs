@@ -5,7 +5,7 @@
 //! checkpoint files.
 //!
 //! The manager never decides to remove a replica; the reconciler does, based on the metadata. A replica that the
-//! metadata does not list is kept as a stray ([`AsideLog`]) until its topic is deleted. A deleted replica's files are
+//! metadata does not list is kept as a stray ([`StrayLog`]) until its topic is deleted. A deleted replica's files are
 //! removed after a delay.
 
 use std::{
@@ -20,7 +20,7 @@ use parking_lot::{Condvar, Mutex, RwLock};
 use protocol::{BrokerEpoch, BrokerId, ClusterId, DirectoryId, TopicName, TopicPartition};
 
 use crate::{
-    checkpoint::PartitionName, clean_shutdown, error::StorageError, flush::Flusher, health::Bell, log::Log,
+    checkpoint::PartitionName, clean_shutdown, error::StorageError, flush::Flusher, health::DirectoryChangeNotifier, log::Log,
     log_config::LogConfig,
 };
 
@@ -45,7 +45,7 @@ mod retry;
 mod room;
 mod startup;
 
-pub use aside::{AsideLog, AsideReason, RemoveAsideError};
+pub use aside::{StrayLog, StrayReason, RemoveStrayError};
 pub use background::CleanupBounds;
 pub use cleaner::CleanerConfig;
 pub use deletion_clock::{DeletionClock, WallClock};
@@ -56,7 +56,7 @@ pub use new_logs::NewLog;
 pub use startup::StartupReport;
 
 use background::Background;
-use claims::{Claim, offsets_of};
+use claims::{ReplicaCopy, offsets_of};
 use cleaner::Cleaners;
 use directory::DataDirectory;
 
@@ -120,7 +120,7 @@ impl ManagerConfig {
 
 /// A log that is open.
 #[derive(Clone, Debug)]
-struct Hosted {
+struct HostedLog {
     log: Arc<Log>,
     name: PartitionName,
     /// Index into the manager's directories.
@@ -144,9 +144,9 @@ struct Replicas {
     hosted: hosted_logs::HostedLogs,
     offline: HashMap<TopicPartition, Offline>,
     /// Replicas found in several log directories, until the metadata selects one copy. They are in neither map above.
-    contested: HashMap<TopicPartition, Vec<Claim>>,
+    contested: HashMap<TopicPartition, Vec<ReplicaCopy>>,
     /// Future logs: the partial copies of replicas that are moving to another log directory.
-    futures: HashMap<TopicPartition, Hosted>,
+    futures: HashMap<TopicPartition, HostedLog>,
     closed: bool,
 }
 
@@ -160,12 +160,12 @@ pub struct LogManager {
     boot_id: String,
     /// The epoch of the broker's registration with the controller.
     broker_epoch: Mutex<Option<BrokerEpoch>>,
-    bell: Arc<Bell>,
+    bell: Arc<DirectoryChangeNotifier>,
     replicas: RwLock<Replicas>,
     names: NameLocks,
-    wishes: moving::Wishes,
+    wishes: moving::PreferredLogDirs,
     remover: remover::Remover,
-    aside: Mutex<Vec<AsideLog>>,
+    aside: Mutex<Vec<StrayLog>>,
     retries: retry::Retries,
     flusher: Flusher,
     background: Background,
@@ -225,7 +225,7 @@ impl LogManager {
     /// Every open log.
     pub fn logs(&self) -> Vec<(TopicPartition, Arc<Log>)> {
         let replicas = self.replicas.read();
-        let pair = |(&partition, hosted): (&TopicPartition, &Hosted)| (partition, Arc::clone(&hosted.log));
+        let pair = |(&partition, hosted): (&TopicPartition, &HostedLog)| (partition, Arc::clone(&hosted.log));
         replicas.hosted.iter().map(pair).collect()
     }
 

@@ -16,9 +16,9 @@ use protocol::{
     batch::{BatchHeader, EndMarker, TransactionEnd},
 };
 
-pub use admission::{Joining, Origin, Permit, ProducerError, TransactionError, TransactionGuard};
+pub use admission::{TransactionVerification, Origin, Permit, ProducerError, TransactionError, TransactionGuard};
 
-use self::undecided::Undecided;
+use self::undecided::UndecidedTransactions;
 use crate::format::AbortedEntry;
 
 /// Batches remembered per producer: Kafka's bound on `max.in.flight.requests.per.connection` for
@@ -231,7 +231,7 @@ pub struct OpenTransaction {
 #[derive(Clone, Debug, Default)]
 pub struct ProducerState {
     producers: HashMap<ProducerId, Producer>,
-    undecided: Undecided,
+    undecided: UndecidedTransactions,
     /// The offset after the last batch that was taken in.
     end: Offset,
     /// The time of the last sweep.
@@ -471,7 +471,7 @@ impl ProducerState {
     pub(crate) fn find_open_transactions(&mut self) {
         let starts = self.producers.values();
         let starts = starts.filter_map(|producer| producer.entry.transaction_start);
-        self.undecided = Undecided::of(starts);
+        self.undecided = UndecidedTransactions::of(starts);
     }
 }
 

@@ -24,7 +24,7 @@ use parking_lot::{Mutex, RwLock};
 use protocol::{Offset, batch::BatchHeader};
 
 use self::aborted::AbortedIndex;
-use self::newest::Remembered;
+use self::newest::CachedMaxTimestamp;
 pub(crate) use self::replay::close_compacted_transactions;
 use self::shortening::SentBytes;
 use self::summary::Summary;
@@ -135,7 +135,7 @@ pub(crate) struct Segment {
     /// How often its batches were rewritten: indexes made of earlier ones are nobody's.
     rewritten: AtomicU64,
     /// Its largest timestamp, once somebody has asked for it.
-    newest: Mutex<Option<Remembered>>,
+    newest: Mutex<Option<CachedMaxTimestamp>>,
     /// Set when the segment is replaced: its files lose their names.
     pinned: ArcSwapOption<Pinned>,
     sent: SentBytes,

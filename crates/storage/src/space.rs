@@ -26,7 +26,7 @@ const LAST_PART: u64 = 8;
 
 /// The disk space level, which determines the writes that are accepted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Room {
+pub(crate) enum SpaceLevel {
     /// All writes are accepted.
     #[default]
     Ample,
@@ -36,7 +36,7 @@ pub(crate) enum Room {
     Exhausted,
 }
 
-impl Room {
+impl SpaceLevel {
     /// The level for `usable` free bytes. To leave a level, free space must reach 1.5 times the threshold that it fell
     /// below.
     fn next(self, usable: u64, reserve: u64) -> Self {
@@ -94,7 +94,7 @@ struct State {
     /// The disk reserve. `None` derives it from the size of the disk.
     reserve: Option<u64>,
     found: Option<DirectorySpace>,
-    room: Room,
+    room: SpaceLevel,
 }
 
 impl State {
@@ -126,7 +126,7 @@ impl Space {
         let before = std::mem::take(&mut state.room);
         state.reserve = reserve;
         state.judge();
-        self.is_short.store(state.room > Room::Ample, Ordering::Release);
+        self.is_short.store(state.room > SpaceLevel::Ample, Ordering::Release);
         state.room != before
     }
 
@@ -135,15 +135,15 @@ impl Space {
         let mut state = self.state.lock();
         state.found = Some(found);
         let has_changed = state.judge();
-        self.is_short.store(state.room > Room::Ample, Ordering::Release);
+        self.is_short.store(state.room > SpaceLevel::Ample, Ordering::Release);
         has_changed
     }
 
-    pub(crate) fn room(&self) -> Room {
+    pub(crate) fn room(&self) -> SpaceLevel {
         if self.is_short.load(Ordering::Acquire) {
             self.state.lock().room
         } else {
-            Room::Ample
+            SpaceLevel::Ample
         }
     }
 
@@ -153,7 +153,7 @@ impl Space {
             return None;
         }
         let state = self.state.lock();
-        let found = state.found.filter(|_| state.room > Room::Ample)?;
+        let found = state.found.filter(|_| state.room > SpaceLevel::Ample)?;
         Some(FullDisk {
             directory: directory.to_owned(),
             usable_bytes: found.usable_bytes,
@@ -192,15 +192,15 @@ mod tests {
     #[test]
     fn clients_are_refused_below_the_reserve_and_taken_again_well_above_it() {
         let space = Space::default();
-        assert_eq!((space.room(), space.spare_bytes()), (Room::Ample, u64::MAX));
+        assert_eq!((space.room(), space.spare_bytes()), (SpaceLevel::Ample, u64::MAX));
         for (usable, changes, room) in [
-            (2 * GIB, false, Room::Ample),
-            (2 * GIB - 1, true, Room::Reserved),
-            (3 * GIB - 1, false, Room::Reserved),
-            (GIB / 4 - 1, true, Room::Exhausted),
-            (GIB / 4, false, Room::Exhausted),
-            (3 * GIB / 8, true, Room::Reserved),
-            (3 * GIB, true, Room::Ample),
+            (2 * GIB, false, SpaceLevel::Ample),
+            (2 * GIB - 1, true, SpaceLevel::Reserved),
+            (3 * GIB - 1, false, SpaceLevel::Reserved),
+            (GIB / 4 - 1, true, SpaceLevel::Exhausted),
+            (GIB / 4, false, SpaceLevel::Exhausted),
+            (3 * GIB / 8, true, SpaceLevel::Reserved),
+            (3 * GIB, true, SpaceLevel::Ample),
         ] {
             assert_eq!(
                 (space.found(free(usable)), space.room()),

@@ -11,17 +11,17 @@ use protocol::grpc::v1::{
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex};
 use replication::LogDirectory;
 use security::acl::Operation;
-use storage::{AsideLog, RemoveAsideError};
+use storage::{StrayLog, RemoveStrayError};
 use tonic::{Code, Status};
 
 use super::{QUESTION, denied, describe};
-use crate::service::{NotRemoved, Reach, Service};
+use crate::service::{NotRemoved, ForwardingPolicy, Service};
 
 /// The broker with its log directories.
 pub(super) async fn describe_broker(
     service: &Service,
     request: DescribeBrokerRequest,
-    reach: Reach,
+    reach: ForwardingPolicy,
 ) -> Result<DescribeBrokerResponse, Status> {
     let id = BrokerId(request.broker_id);
     service.authorize_cluster(Operation::Describe).map_err(denied)?;
@@ -87,7 +87,7 @@ fn sizes(directories: &[LogDirectory], named: &[AssignedTopic]) -> Vec<ReplicaSi
 pub(super) async fn remove_aside(
     service: &Service,
     request: RemoveAsideReplicaRequest,
-    reach: Reach,
+    reach: ForwardingPolicy,
 ) -> Result<RemoveAsideReplicaResponse, Status> {
     let id = BrokerId(request.broker_id);
     service.authorize_cluster(Operation::Alter).map_err(denied)?;
@@ -102,10 +102,10 @@ pub(super) async fn remove_aside(
         }),
         Err(NotRemoved::NotAllowed) => Err(denied(ErrorCode::ClusterAuthorizationFailed)),
         Err(error @ NotRemoved::Needed { .. }) => Err(Status::failed_precondition(error.to_string())),
-        Err(error @ NotRemoved::Refused(RemoveAsideError::Unknown(_))) => Err(Status::not_found(format!(
+        Err(error @ NotRemoved::Refused(RemoveStrayError::Unknown(_))) => Err(Status::not_found(format!(
             "{error}: `ottla brokers describe {id}` shows the names"
         ))),
-        Err(error @ NotRemoved::Refused(RemoveAsideError::Storage(_))) => {
+        Err(error @ NotRemoved::Refused(RemoveStrayError::Storage(_))) => {
             Err(Status::unavailable(error.to_string()))
         }
         Err(error @ NotRemoved::Panicked(_)) => Err(Status::internal(error.to_string())),
@@ -113,9 +113,9 @@ pub(super) async fn remove_aside(
 }
 
 /// Whether this broker is the one that is asked.
-pub(super) fn is_asked_here(service: &Service, id: BrokerId, reach: Reach) -> Result<bool, Status> {
+pub(super) fn is_asked_here(service: &Service, id: BrokerId, reach: ForwardingPolicy) -> Result<bool, Status> {
     let me = service.broker_id();
-    if id != me && reach == Reach::Here {
+    if id != me && reach == ForwardingPolicy::Here {
         let why = format!("this is broker {me}, not {id}: its address leads to another broker");
         return Err(Status::failed_precondition(why));
     }
@@ -145,7 +145,7 @@ fn log_directory(found: &LogDirectory) -> BrokerLogDirectory {
     }
 }
 
-fn aside_replica(log: &AsideLog) -> AsideReplica {
+fn aside_replica(log: &StrayLog) -> AsideReplica {
     AsideReplica {
         name: log.name.clone(),
         path: log.path.display().to_string(),

@@ -7,7 +7,7 @@ use metadata::ClusterImage;
 use protocol::{ErrorCode, PartitionIndex, TopicId, TopicName, TopicPartition};
 use replication::LogDirectory;
 use security::acl::Operation;
-use storage::{AsideLog, AsideReason, RemoveAsideError};
+use storage::{StrayLog, StrayReason, RemoveStrayError};
 use tokio::time::Instant;
 
 use super::Service;
@@ -20,7 +20,7 @@ pub(crate) enum NotRemoved {
     #[error("{name} stays: {why}")]
     Needed { name: String, why: String },
     #[error(transparent)]
-    Refused(#[from] RemoveAsideError),
+    Refused(#[from] RemoveStrayError),
     #[error("removing it failed: {0}")]
     Panicked(#[from] tokio::task::JoinError),
 }
@@ -53,13 +53,13 @@ impl Service {
     }
 
     /// What lies aside in the directories.
-    pub(crate) fn lying_aside(&self) -> Result<Vec<AsideLog>, ErrorCode> {
+    pub(crate) fn lying_aside(&self) -> Result<Vec<StrayLog>, ErrorCode> {
         let grant = self.authorize_cluster(Operation::Describe)?;
         Ok(self.broker(grant).logs.aside())
     }
 
     /// Removes what lies aside under a name, unless it may be needed yet.
-    pub(crate) async fn remove_aside(&self, name: String) -> Result<AsideLog, NotRemoved> {
+    pub(crate) async fn remove_aside(&self, name: String) -> Result<StrayLog, NotRemoved> {
         let grant = self.authorize_cluster(Operation::Alter);
         let grant = grant.map_err(|_| NotRemoved::NotAllowed)?;
         self.note_change("remove what lies aside", [name.as_str()]);
@@ -80,7 +80,7 @@ impl Service {
 /// copy may take up the very space that the partition needs to become fully replicated.
 fn is_needed(
     partition: Option<(TopicId, PartitionIndex)>,
-    reason: AsideReason,
+    reason: StrayReason,
     image: &ClusterImage,
 ) -> Option<String> {
     if image.offset.is_none() {
@@ -89,7 +89,7 @@ fn is_needed(
     let (topic_id, index) = partition?;
     let tp = TopicPartition::new(topic_id, index);
     let (topic, partition) = (image.topics.get(&tp.topic_id)?, image.partition(tp)?);
-    let is_replicated = reason == AsideReason::Reassigned || partition.isr.len() == partition.replicas.len();
+    let is_replicated = reason == StrayReason::Reassigned || partition.isr.len() == partition.replicas.len();
     (partition.leader.is_none() || !is_replicated).then(|| {
         format!(
             "topic {} exists, and only {} of the {} replicas of its partition {} are in sync. Remove the copy once \
@@ -135,14 +135,14 @@ mod tests {
     #[test]
     fn a_reassigned_copy_can_be_removed_while_the_partition_has_a_leader() {
         let (topic, one) = (TopicId::random(), BrokerId(1));
-        let why = |image| is_needed(Some((topic, PartitionIndex(0))), AsideReason::Reassigned, &image);
+        let why = |image| is_needed(Some((topic, PartitionIndex(0))), StrayReason::Reassigned, &image);
         assert_eq!(why(image(topic, Some(one), &[one])), None);
         assert!(why(image(topic, None, &[])).is_some());
     }
 
     #[test]
     fn a_copy_stays_while_its_partition_may_need_it() {
-        let is_needed = |copy, image: &ClusterImage| is_needed(copy, AsideReason::UnknownToMetadata, image);
+        let is_needed = |copy, image: &ClusterImage| is_needed(copy, StrayReason::UnknownToMetadata, image);
         let (topic, other) = (TopicId::random(), TopicId::random());
         let (one, two) = (BrokerId(1), BrokerId(2));
         let copy = Some((topic, PartitionIndex(0)));

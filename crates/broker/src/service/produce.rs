@@ -9,13 +9,13 @@ use bytes::Bytes;
 use coordinator::transaction::{Partitions, Producer, TransactionalId};
 use metadata::configs::verifies_partitions;
 use protocol::{ErrorCode, PartitionIndex, TopicName, batch::TransactionVersion};
-use replication::{Acks, AppendTicket, Joining, Permit};
+use replication::{Acks, AppendTicket, TransactionVerification, Permit};
 use security::acl::Operation;
 
 use super::access::Grant;
 use super::{Allowed, Service, TopicRef, View};
 use crate::coordinators::{JoinTransaction, join, transactions_served};
-use crate::partitions::append::{self, Judged, Producing, Refusal};
+use crate::partitions::append::{self, ValidatedBatch, AppendOptions, AppendError};
 
 /// The client id under which Kafka lets its tools write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -49,11 +49,11 @@ pub(crate) struct ProducerTransaction {
 
 /// Yields to other tasks periodically while a large request is processed.
 #[derive(Debug, Default)]
-pub(crate) struct Turns {
+pub(crate) struct YieldBudget {
     looked_at: usize,
 }
 
-impl Turns {
+impl YieldBudget {
     async fn take(&mut self, produced: &Produced<'_>) {
         if self.looked_at > TURN_BYTES {
             self.looked_at = 0;
@@ -64,8 +64,8 @@ impl Turns {
 }
 
 /// A validated batch that waits for transaction verification.
-struct Entering {
-    judged: Judged,
+struct PendingTransactionalBatch {
+    judged: ValidatedBatch,
     permit: Permit,
     /// The producer, if the batch is transactional.
     producer: Option<Producer>,
@@ -79,8 +79,8 @@ impl Service {
         &self,
         produced: Produced<'_>,
         options: ProduceOptions,
-        turns: &mut Turns,
-    ) -> Result<AppendTicket, Refusal> {
+        turns: &mut YieldBudget,
+    ) -> Result<AppendTicket, AppendError> {
         turns.take(&produced).await;
         let view = self.view();
         let topic = look_up(produced.topic, &view)?;
@@ -98,8 +98,8 @@ impl Service {
         transaction: ProducerTransaction,
         produced: Vec<Produced<'_>>,
         options: ProduceOptions,
-    ) -> Vec<Result<AppendTicket, Refusal>> {
-        let refuse = |error, why: &str| produced.iter().map(|_| Err(Refusal::new(error, why))).collect();
+    ) -> Vec<Result<AppendTicket, AppendError>> {
+        let refuse = |error, why: &str| produced.iter().map(|_| Err(AppendError::new(error, why))).collect();
         let id = transaction.transactional_id.as_str();
         if let Err(error) = self.authorize_transactional_id(Operation::Write, id) {
             return refuse(error, "not authorized for the transactional id");
@@ -110,7 +110,7 @@ impl Service {
                 "this cluster has no transactions before its feature levels are upgraded",
             );
         }
-        let mut turns = Turns::default();
+        let mut turns = YieldBudget::default();
         let mut entering = Vec::with_capacity(produced.len());
         for produced in produced {
             turns.take(&produced).await;
@@ -133,18 +133,18 @@ impl Service {
         produced: Produced<'_>,
         options: ProduceOptions,
         version: TransactionVersion,
-    ) -> Result<Entering, Refusal> {
+    ) -> Result<PendingTransactionalBatch, AppendError> {
         let view = self.view();
         let topic = look_up(produced.topic, &view)?;
         let (broker, image) = (self.broker(topic.grant), view.whole(topic.grant));
-        let producing = Producing {
+        let producing = AppendOptions {
             transactional: true,
             ..self.producing(options)
         };
         let partition = produced.partition;
         let judged = append::judge(broker, image, &topic, partition, produced.records, producing).await?;
         let Some((id, epoch)) = judged.transactional_producer() else {
-            return Ok(Entering {
+            return Ok(PendingTransactionalBatch {
                 judged,
                 permit: Permit::Inside,
                 producer: None,
@@ -154,11 +154,11 @@ impl Service {
         let nobody_asks =
             version == TransactionVersion::V1 && !verifies_partitions(image, &broker.config.node_defaults);
         let (permit, asked) = match judged.replica().join_transaction(id, epoch, version)? {
-            Joining::Open => (Permit::Inside, None),
-            Joining::Ask(_) if nobody_asks => (Permit::Unverified, None),
-            Joining::Ask(guard) => (Permit::Begin(guard), Some((topic.name.clone(), partition))),
+            TransactionVerification::Open => (Permit::Inside, None),
+            TransactionVerification::Ask(_) if nobody_asks => (Permit::Unverified, None),
+            TransactionVerification::Ask(guard) => (Permit::Begin(guard), Some((topic.name.clone(), partition))),
         };
-        Ok(Entering {
+        Ok(PendingTransactionalBatch {
             judged,
             permit,
             producer: Some(Producer { id, epoch }),
@@ -170,16 +170,16 @@ impl Service {
     async fn ask_coordinator(
         &self,
         transaction: ProducerTransaction,
-        entering: &[Result<Entering, Refusal>],
-    ) -> Refused {
+        entering: &[Result<PendingTransactionalBatch, AppendError>],
+    ) -> TransactionRejection {
         let entering = || entering.iter().flatten();
         let producers: BTreeSet<Producer> = entering().filter_map(|entering| entering.producer).collect();
         if producers.len() > 1 {
-            return Refused::Transactional;
+            return TransactionRejection::Transactional;
         }
         let asked: Partitions = entering().filter_map(|entering| entering.asked.clone()).collect();
         let Some(producer) = producers.into_iter().next().filter(|_| !asked.is_empty()) else {
-            return Refused::Missing(Partitions::default());
+            return TransactionRejection::Missing(Partitions::default());
         };
         let ProducerTransaction {
             transactional_id,
@@ -196,13 +196,13 @@ impl Service {
         };
         // Each partition was authorized when its batch was validated.
         match join(self.broker(Grant::FREE), joining).await {
-            Ok(missing) => Refused::Missing(missing),
-            Err(error) => Refused::Asked(error),
+            Ok(missing) => TransactionRejection::Missing(missing),
+            Err(error) => TransactionRejection::Asked(error),
         }
     }
 
-    fn producing(&self, options: ProduceOptions) -> Producing {
-        Producing {
+    fn producing(&self, options: ProduceOptions) -> AppendOptions {
+        AppendOptions {
             acks: options.acks,
             zstd: options.zstd,
             // As in Kafka, the admin tools' client id may write to internal topics.
@@ -214,7 +214,7 @@ impl Service {
 
 /// The batches of a request that transaction verification rejects.
 #[derive(Debug)]
-enum Refused {
+enum TransactionRejection {
     /// All transactional batches, because the request has batches of several producers.
     Transactional,
     /// All batches that needed verification, because the coordinator call failed.
@@ -223,32 +223,32 @@ enum Refused {
     Missing(Partitions),
 }
 
-impl Refused {
+impl TransactionRejection {
     /// The error for this batch, if it is rejected.
-    fn why(&self, entering: &Entering) -> Option<Refusal> {
+    fn why(&self, entering: &PendingTransactionalBatch) -> Option<AppendError> {
         match self {
             Self::Transactional => entering.producer.is_some().then(|| {
                 let why = "the request has transactional batches of several producers";
-                Refusal::new(ErrorCode::InvalidProducerIdMapping, why)
+                AppendError::new(ErrorCode::InvalidProducerIdMapping, why)
             }),
             Self::Asked(error) => entering.asked.is_some().then(|| {
                 let why = format!("{error}: the transaction's coordinator did not agree to the partition");
-                Refusal::new(*error, why)
+                AppendError::new(*error, why)
             }),
             Self::Missing(missing) => {
                 let (topic, partition) = entering.asked.as_ref()?;
                 missing.contains(topic, *partition).then(|| {
                     let why = format!("{topic}-{partition} was not added to the transaction");
-                    Refusal::new(ErrorCode::TransactionAbortable, why)
+                    AppendError::new(ErrorCode::TransactionAbortable, why)
                 })
             }
         }
     }
 }
 
-fn look_up<'a>(topic: &TopicRef, view: &'a View) -> Result<Allowed<'a>, Refusal> {
+fn look_up<'a>(topic: &TopicRef, view: &'a View) -> Result<Allowed<'a>, AppendError> {
     view.topic(topic, Operation::Write).map_err(|error| match error {
-        ErrorCode::TopicAuthorizationFailed => Refusal::new(error, "not authorized to write to the topic"),
-        error => Refusal::new(error, format!("{error}: this broker does not know the topic")),
+        ErrorCode::TopicAuthorizationFailed => AppendError::new(error, "not authorized to write to the topic"),
+        error => AppendError::new(error, format!("{error}: this broker does not know the topic")),
     })
 }

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use metadata::configs::verifies_partitions;
 use protocol::batch::TransactionVersion;
 use protocol::{CONSUMER_OFFSETS, ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
-use replication::{PartitionAppendError, Joining, Permit};
+use replication::{PartitionAppendError, TransactionVerification, Permit};
 use security::acl::Operation;
 
 use super::access::Grant;
@@ -95,9 +95,9 @@ impl Service {
         let nobody_asks =
             version == TransactionVersion::V1 && !verifies_partitions(&image, &broker.config.node_defaults);
         let permit = match joining.map_err(code_for_group)? {
-            Joining::Open => Permit::Inside,
-            Joining::Ask(_) if nobody_asks => Permit::Unverified,
-            Joining::Ask(guard) => {
+            TransactionVerification::Open => Permit::Inside,
+            TransactionVerification::Ask(_) if nobody_asks => Permit::Unverified,
+            TransactionVerification::Ask(guard) => {
                 let asked = JoinTransaction {
                     transactional_id: request.transactional_id.as_str().into(),
                     producer,

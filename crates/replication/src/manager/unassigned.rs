@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use metadata::ClusterImage;
 use protocol::{DirectoryId, TopicId, TopicPartition};
-use storage::AsideReason;
+use storage::StrayReason;
 
 use super::{HostedReplica, ReplicaManager};
 use crate::replica_removal::{CopyDecision, LocalCopy, decide_copy};
@@ -91,7 +91,7 @@ impl ReplicaManager {
             let copy = LocalCopy {
                 // Without a partition number, only the deletion of the topic can apply.
                 partition: TopicPartition::new(topic, log.partition.unwrap_or_default()),
-                was_assigned: log.reason == AsideReason::Reassigned && log.partition.is_some(),
+                was_assigned: log.reason == StrayReason::Reassigned && log.partition.is_some(),
                 last_epoch: log.last_epoch,
             };
             match decide_copy(image, self.shared.broker, copy) {

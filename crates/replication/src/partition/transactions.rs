@@ -4,7 +4,7 @@ use protocol::{
     ProducerEpoch, ProducerId,
     batch::{EndMarker, TransactionVersion},
 };
-use storage::{Joining, OpenTransaction, Origin, ProducerEntry};
+use storage::{TransactionVerification, OpenTransaction, Origin, ProducerEntry};
 
 use super::{Acks, AppendTicket, Partition, ProduceAppend};
 use crate::{PartitionAppendError, RoleError};
@@ -25,7 +25,7 @@ pub struct EndTransaction {
 }
 
 impl Partition {
-    /// Checks a producer's transaction before one of its transactional batches is appended. On [`Joining::Ask`], the
+    /// Checks a producer's transaction before one of its transactional batches is appended. On [`TransactionVerification::Ask`], the
     /// caller asks the coordinator to verify the partition (V1) or to add it to the transaction (V2), and then appends
     /// the batch with the guard. The guard is valid only in the current leader epoch. An outdated producer epoch is
     /// rejected immediately.
@@ -34,7 +34,7 @@ impl Partition {
         producer_id: ProducerId,
         epoch: ProducerEpoch,
         version: TransactionVersion,
-    ) -> Result<Joining, PartitionAppendError> {
+    ) -> Result<TransactionVerification, PartitionAppendError> {
         let core = self.core.lock();
         let leader_epoch = core.state.check_append(None)?;
         let log = self.log.load();

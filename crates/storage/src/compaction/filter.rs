@@ -45,7 +45,7 @@ pub(crate) struct Filter<'a> {
 
 /// What is known of a batch before its records are looked at.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Standing {
+pub(crate) struct BatchContext {
     /// Its records are gone: aborted, or of a marker that has outlived its transaction.
     pub(crate) discard_records: bool,
     /// It stays, without records if need be.
@@ -56,7 +56,7 @@ pub(crate) struct Standing {
 
 /// What became of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum BatchDecision {
     /// It is gone.
     Dropped,
     /// Its bytes are as they were.
@@ -68,7 +68,7 @@ pub(crate) enum Fate {
 /// A batch, filtered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Filtered {
-    pub(crate) fate: Fate,
+    pub(crate) fate: BatchDecision,
     pub(crate) records_read: u64,
     pub(crate) records_kept: u64,
     /// Records that are not kept because they have no key.
@@ -79,7 +79,7 @@ pub(crate) struct Filtered {
 
 /// What a first look at the records tells.
 #[derive(Clone, Copy, Debug)]
-struct Survey {
+struct RecordSummary {
     read: u64,
     kept: u64,
     without_key: u64,
@@ -100,7 +100,7 @@ impl Filter<'_> {
         &self,
         batch: &[u8],
         header: &BatchHeader,
-        standing: Standing,
+        standing: BatchContext,
         out: &mut Vec<u8>,
     ) -> Result<Filtered, FilterError> {
         let survey = self.survey(batch, header, standing)?;
@@ -116,19 +116,19 @@ impl Filter<'_> {
         };
         if survey.kept == 0 {
             if !standing.keep_empty {
-                return Ok(filtered(Fate::Dropped));
+                return Ok(filtered(BatchDecision::Dropped));
             }
             if survey.read > 0 || header.record_count > 0 {
                 out.extend_from_slice(&emptied(batch));
-                return Ok(filtered(Fate::Rewritten));
+                return Ok(filtered(BatchDecision::Rewritten));
             }
             out.extend_from_slice(batch);
-            return Ok(filtered(Fate::Untouched));
+            return Ok(filtered(BatchDecision::Untouched));
         }
         let new_horizon = horizon_ms.filter(|_| old_horizon.is_none());
         if survey.kept == survey.read && new_horizon.is_none() {
             out.extend_from_slice(batch);
-            return Ok(filtered(Fate::Untouched));
+            return Ok(filtered(BatchDecision::Untouched));
         }
         let thinned = Thinned {
             record_count: survey.kept as i32,
@@ -154,11 +154,11 @@ impl Filter<'_> {
             })?;
         thin(&mut rewritten, &thinned);
         out.extend_from_slice(&rewritten);
-        Ok(filtered(Fate::Rewritten))
+        Ok(filtered(BatchDecision::Rewritten))
     }
 
-    fn survey(&self, batch: &[u8], header: &BatchHeader, standing: Standing) -> Result<Survey, FilterError> {
-        let mut survey = Survey {
+    fn survey(&self, batch: &[u8], header: &BatchHeader, standing: BatchContext) -> Result<RecordSummary, FilterError> {
+        let mut survey = RecordSummary {
             read: 0,
             kept: 0,
             without_key: 0,

@@ -168,7 +168,7 @@ impl From<ProducerError> for AppendError {
 
 /// A batch of the buffer that is being appended.
 #[derive(Clone, Debug)]
-struct Placed {
+struct PendingBatch {
     header: BatchHeader,
     /// The parsed marker, if the batch ends a transaction.
     marker: Option<EndMarker>,
@@ -179,7 +179,7 @@ struct Placed {
 }
 
 /// Checks that `bytes` are whole batches, back to back.
-fn parse(bytes: &[u8]) -> Result<Vec<Placed>, AppendError> {
+fn parse(bytes: &[u8]) -> Result<Vec<PendingBatch>, AppendError> {
     let mut batches = Vec::with_capacity(1);
     let mut at = 0;
     while at < bytes.len() {
@@ -189,7 +189,7 @@ fn parse(bytes: &[u8]) -> Result<Vec<Placed>, AppendError> {
         let marker = header
             .producer_id
             .and_then(|_| EndMarker::of(&header, &bytes[range.clone()]));
-        batches.push(Placed {
+        batches.push(PendingBatch {
             header,
             marker,
             range,
@@ -203,7 +203,7 @@ fn parse(bytes: &[u8]) -> Result<Vec<Placed>, AppendError> {
 }
 
 /// A copy of the batches with the leader's time on them.
-fn stamped(bytes: &Bytes, batches: &mut [Placed], time: i64) -> Result<Bytes, AppendError> {
+fn stamped(bytes: &Bytes, batches: &mut [PendingBatch], time: i64) -> Result<Bytes, AppendError> {
     let mut copy = BytesMut::from(&bytes[..]);
     for batch in batches {
         let slice = &mut copy[batch.range.clone()];
@@ -270,7 +270,7 @@ impl Log {
         info.log_append_time = append.log_append_time;
         if append.origin == Origin::Marker(TransactionVersion::V1) {
             let mut producers = self.producers.lock();
-            for Placed { header, .. } in &batches {
+            for PendingBatch { header, .. } in &batches {
                 if let Some(producer_id) = header.producer_id {
                     producers.void_guards(producer_id, header.base_offset);
                 }
@@ -292,7 +292,7 @@ impl Log {
         self.check_usable(&writer)?;
         self.check_room()?;
         let (mut expected, mut latest) = (self.log_end_offset(), self.latest_epoch());
-        for Placed { header, .. } in &placed {
+        for PendingBatch { header, .. } in &placed {
             if header.base_offset < expected {
                 return Err(AppendError::OffsetWentBack {
                     log_end: expected,
@@ -340,7 +340,7 @@ impl Log {
         &self,
         writer: &mut Writer,
         bytes: &Bytes,
-        batches: &[Placed],
+        batches: &[PendingBatch],
     ) -> Result<AppendInfo, StorageError> {
         let (first, last) = (&batches[0], &batches[batches.len() - 1]);
         let len = (last.range.end - first.range.start) as u64;
@@ -361,7 +361,7 @@ impl Log {
 
         let mut at = position;
         let mut records = 0;
-        for Placed { header, marker, .. } in batches {
+        for PendingBatch { header, marker, .. } in batches {
             active.add_to_indexes(header, at);
             at += header.size as u64;
             records += u64::from(header.last_offset_delta.unsigned_abs()) + 1;
@@ -410,14 +410,14 @@ impl Log {
 /// Validates the batches against the producer state. Either one is a duplicate or all are new.
 fn admit(
     producers: &ProducerState,
-    batches: &[Placed],
+    batches: &[PendingBatch],
     origin: Origin,
     leader_epoch: LeaderEpoch,
 ) -> Result<Option<SequenceCheck>, AppendError> {
     // A batch is validated against earlier batches of the same producer in this append. Clients send one batch per
     // request, so they never cause the copy below.
     let mut ahead = None;
-    for (i, Placed { header, marker, .. }) in batches.iter().enumerate() {
+    for (i, PendingBatch { header, marker, .. }) in batches.iter().enumerate() {
         let state = ahead.as_ref().unwrap_or(producers);
         match state.admit(header, *marker, origin, leader_epoch)? {
             SequenceCheck::New => {}
@@ -433,7 +433,7 @@ fn admit(
 }
 
 /// The batches' bytes, each with its new prefix.
-fn slices<'a>(bytes: &'a Bytes, batches: &'a [Placed]) -> Vec<IoSlice<'a>> {
+fn slices<'a>(bytes: &'a Bytes, batches: &'a [PendingBatch]) -> Vec<IoSlice<'a>> {
     let mut slices = Vec::with_capacity(batches.len() * 2);
     for batch in batches {
         let whole = &bytes[batch.range.clone()];

@@ -53,12 +53,12 @@ pub struct CachedRead {
     /// From a batch at or before the wanted one, to the segment's end.
     bytes: Range<u64>,
     /// What [`Self::records`] returned last, and the offset after it.
-    returned: Mutex<Option<(Returned, Offset)>>,
+    returned: Mutex<Option<(ReturnedBatches, Offset)>>,
 }
 
 /// Enough of a read's batches to find out whether any belongs to a transaction.
 #[derive(Debug)]
-enum Returned {
+enum ReturnedBatches {
     Located { has_transactions: bool },
     Copied(Bytes),
 }
@@ -116,8 +116,8 @@ impl CachedRead {
 
     fn returned_no_transactions(&self, next: Offset) -> bool {
         match &*self.returned.lock() {
-            Some((Returned::Located { has_transactions }, end)) => *end == next && !has_transactions,
-            Some((Returned::Copied(batches), end)) => *end == next && has_no_transactions(batches),
+            Some((ReturnedBatches::Located { has_transactions }, end)) => *end == next && !has_transactions,
+            Some((ReturnedBatches::Copied(batches), end)) => *end == next && has_no_transactions(batches),
             None => false,
         }
     }
@@ -165,7 +165,7 @@ impl CachedRead {
             return None;
         }
         self.note_end(next, bytes.end);
-        *self.returned.lock() = Some((Returned::Located { has_transactions }, next));
+        *self.returned.lock() = Some((ReturnedBatches::Located { has_transactions }, next));
         let range = FileRange {
             log: Arc::clone(&self.log),
             generation: self.generation,
@@ -210,7 +210,7 @@ impl CachedRead {
                 self.note_end(next, bytes.end);
                 self.log.note_verified(&self.segment, self.generation, bytes);
                 let batches = Bytes::from(buffer).slice(range);
-                *self.returned.lock() = Some((Returned::Copied(batches.clone()), next));
+                *self.returned.lock() = Some((ReturnedBatches::Copied(batches.clone()), next));
                 Some((Records::Memory(batches), next))
             }
             Selection::Nothing => Some(self.nothing()),

@@ -28,7 +28,7 @@ const VERIFIED_PER_BYTE: u64 = 16;
 
 /// What would be a batch that a reader may go on with.
 #[derive(Clone, Copy, Debug)]
-struct Wanted {
+struct BatchCriteria {
     /// It does not end before this offset.
     from: Offset,
     /// No batch of the segment begins before this offset.
@@ -37,7 +37,7 @@ struct Wanted {
     end: Offset,
 }
 
-impl Wanted {
+impl BatchCriteria {
     fn is(self, header: &BatchHeader) -> bool {
         header.last_offset() >= self.from && self.may_be(header)
     }
@@ -50,7 +50,7 @@ impl Wanted {
 
 /// What lies behind a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Behind {
+enum AfterBatch {
     /// A later batch, or the segment's end.
     Agrees,
     /// What looks like an earlier batch: one of the two has another offset than it was given.
@@ -117,7 +117,7 @@ impl Log {
         for (i, segment) in segments.iter().enumerate().skip(at) {
             let (file, size) = (segment.file()?, segment.size());
             let bytes = Bytes { file: &file, size };
-            let wanted = Wanted {
+            let wanted = BatchCriteria {
                 from,
                 base: segment.base(),
                 end: segments
@@ -158,7 +158,7 @@ impl Log {
 impl Bytes<'_> {
     /// The first wanted batch, as its base offset and position, of a walk from `begin`, where the index says
     /// that a batch begins.
-    fn first(&self, begin: u64, wanted: Wanted) -> io::Result<Option<(Offset, u64)>> {
+    fn first(&self, begin: u64, wanted: BatchCriteria) -> io::Result<Option<(Offset, u64)>> {
         // As a read has it: an index that leads astray is not followed.
         let fits = |(header, _): (BatchHeader, u64)| header.base_offset <= wanted.from;
         let begin = if self.whole_at(begin)?.is_some_and(fits) {
@@ -175,7 +175,7 @@ impl Bytes<'_> {
                 Ok(None) => return Ok(None),
                 Ok(Some((header, _))) => {
                     let end = scanner.position();
-                    if wanted.is(&header) && self.behind(&header, end)? != Behind::Contradicts {
+                    if wanted.is(&header) && self.behind(&header, end)? != AfterBatch::Contradicts {
                         return Ok(Some((header.base_offset, position)));
                     }
                 }
@@ -189,7 +189,7 @@ impl Bytes<'_> {
     }
 
     /// Where the first batch begins that may be one, at any position from `begin` on.
-    fn search(&self, begin: u64, wanted: Wanted, budget: &mut Budget) -> io::Result<Option<u64>> {
+    fn search(&self, begin: u64, wanted: BatchCriteria, budget: &mut Budget) -> io::Result<Option<u64>> {
         let mut at = begin;
         let mut chunk = vec![0; CHUNK as usize];
         while at + HEADER_LEN as u64 <= self.size {
@@ -206,7 +206,7 @@ impl Bytes<'_> {
                     && header.size as u64 <= self.size - position
                     && wanted.may_be(&header)
                     // Inside a damaged batch may lie what looks like one: a value that somebody sent.
-                    && self.behind(&header, position + header.size as u64)? == Behind::Agrees
+                    && self.behind(&header, position + header.size as u64)? == AfterBatch::Agrees
                     && budget.allows(header.size as u64)
                     && self.whole_at(position)?.is_some()
                 {
@@ -229,11 +229,11 @@ impl Bytes<'_> {
     }
 
     /// What `end`, where the batch with `header` ends, says about it.
-    fn behind(&self, header: &BatchHeader, end: u64) -> io::Result<Behind> {
+    fn behind(&self, header: &BatchHeader, end: u64) -> io::Result<AfterBatch> {
         match self.scanner(end).reading(HEADER_LEN as u64).next_header() {
-            Ok(Some((next, _))) if next.base_offset < header.next_offset() => Ok(Behind::Contradicts),
-            Ok(_) => Ok(Behind::Agrees),
-            Err(ScanError::Damage(_)) => Ok(Behind::Damaged),
+            Ok(Some((next, _))) if next.base_offset < header.next_offset() => Ok(AfterBatch::Contradicts),
+            Ok(_) => Ok(AfterBatch::Agrees),
+            Err(ScanError::Damage(_)) => Ok(AfterBatch::Damaged),
             Err(ScanError::Io(error)) => Err(error),
         }
     }
@@ -507,7 +507,7 @@ mod tests {
 
         let file = File::open(FileKind::Log.path(&log.dir(), Offset(0))).expect("open");
         let size = file.metadata().expect("metadata").len();
-        let wanted = Wanted {
+        let wanted = BatchCriteria {
             from: Offset(0),
             base: Offset(0),
             end: Offset(10),

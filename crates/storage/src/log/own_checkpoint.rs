@@ -34,12 +34,12 @@ const VERSION: &str = "0";
 
 /// An offset that overrides directory checkpoints at or below `supersedes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Told {
+struct CheckpointOverride {
     offset: Offset,
     supersedes: Offset,
 }
 
-impl Told {
+impl CheckpointOverride {
     fn against(self, checkpoint: Option<Offset>) -> Offset {
         checkpoint
             .filter(|&checkpoint| checkpoint > self.supersedes)
@@ -66,8 +66,8 @@ pub(super) struct Bounds {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Content {
-    recovery_point: Told,
-    log_start: Told,
+    recovery_point: CheckpointOverride,
+    log_start: CheckpointOverride,
 }
 
 impl Content {
@@ -97,7 +97,7 @@ impl Content {
                     .filter(|&offset| offset >= 0)
                     .map(Offset)
             };
-            let told = Told {
+            let told = CheckpointOverride {
                 offset: offset()?,
                 supersedes: offset()?,
             };
@@ -217,12 +217,12 @@ impl OwnCheckpoint {
         let mut content = self.content.lock();
         let earlier = *content;
         let next = Content {
-            recovery_point: Told::next(
+            recovery_point: CheckpointOverride::next(
                 earlier.map(|earlier| earlier.recovery_point),
                 now.recovery_point,
                 until_now.recovery_point,
             ),
-            log_start: Told::next(
+            log_start: CheckpointOverride::next(
                 earlier.map(|earlier| earlier.log_start),
                 now.log_start,
                 until_now.log_start,
@@ -240,8 +240,8 @@ impl OwnCheckpoint {
 mod tests {
     use super::*;
 
-    fn told(offset: i64, supersedes: i64) -> Told {
-        Told {
+    fn told(offset: i64, supersedes: i64) -> CheckpointOverride {
+        CheckpointOverride {
             offset: Offset(offset),
             supersedes: Offset(supersedes),
         }

@@ -9,7 +9,7 @@ use super::{Log, ReadOutcome, ReadRequest, SegmentList};
 use crate::{
     error::StorageError,
     format::AbortedEntry,
-    producers::{Joining, OpenTransaction, ProducerEntry, SequenceError},
+    producers::{TransactionVerification, OpenTransaction, ProducerEntry, SequenceError},
     segment::Segment,
 };
 
@@ -52,7 +52,7 @@ impl Log {
         epoch: ProducerEpoch,
         version: TransactionVersion,
         leader_epoch: LeaderEpoch,
-    ) -> Result<Joining, SequenceError> {
+    ) -> Result<TransactionVerification, SequenceError> {
         let producers = self.producers.lock();
         producers.join(producer_id, epoch, version, leader_epoch)
     }

@@ -49,7 +49,7 @@ pub(super) enum Selection {
 
 /// The batches chosen so far.
 #[derive(Clone, Copy)]
-struct Taken {
+struct SelectedBatches {
     begin: usize,
     /// Where the last of them begins.
     last: usize,
@@ -66,7 +66,7 @@ impl Window<'_> {
         let stopped = self.walk(buffer, &mut taken, &mut at);
         match (taken, stopped) {
             (
-                Some(Taken {
+                Some(SelectedBatches {
                     begin, first, next, ..
                 }),
                 _,
@@ -81,7 +81,7 @@ impl Window<'_> {
     }
 
     /// Walks to where the buffer, the request or the sound batches end, and tells which.
-    fn walk(&self, buffer: &[u8], taken: &mut Option<Taken>, at: &mut usize) -> Selection {
+    fn walk(&self, buffer: &[u8], taken: &mut Option<SelectedBatches>, at: &mut usize) -> Selection {
         let mut passed: Option<(Range<usize>, Offset)> = None;
         let mut last_but_one = None;
         while *at < buffer.len() {
@@ -122,7 +122,7 @@ impl Window<'_> {
                 return stopped;
             }
             last_but_one = *taken;
-            *taken = Some(Taken {
+            *taken = Some(SelectedBatches {
                 last: *at,
                 begin: taken.map_or(*at, |taken| taken.begin),
                 first: taken.map_or(header.base_offset, |taken| taken.first),
@@ -156,7 +156,7 @@ impl Window<'_> {
         Ok(())
     }
 
-    fn fits(&self, range: &Range<usize>, taken: Option<Taken>) -> bool {
+    fn fits(&self, range: &Range<usize>, taken: Option<SelectedBatches>) -> bool {
         match taken {
             Some(taken) => range.end - taken.begin <= self.request.max_bytes,
             None => range.len() <= self.request.max_bytes || self.request.min_one_batch,

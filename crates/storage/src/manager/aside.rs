@@ -38,7 +38,7 @@ const NOTE: &str = "aside.properties";
 
 /// The reason why a replica became stray.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AsideReason {
+pub enum StrayReason {
     /// The metadata did not assign the replica to this broker. It is restored if it is assigned again.
     UnknownToMetadata,
     /// The replica was reassigned away from this broker, and the partition is not yet fully replicated elsewhere. It is
@@ -57,7 +57,7 @@ pub enum AsideReason {
     MovedAway,
 }
 
-impl AsideReason {
+impl StrayReason {
     const ALL: [Self; 6] = [
         Self::UnknownToMetadata,
         Self::Unidentified,
@@ -85,7 +85,7 @@ impl AsideReason {
     }
 }
 
-impl fmt::Display for AsideReason {
+impl fmt::Display for StrayReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::UnknownToMetadata => "the metadata did not have the replica on this broker",
@@ -101,7 +101,7 @@ impl fmt::Display for AsideReason {
 
 /// A stray replica's directory.
 #[derive(Clone, Debug)]
-pub struct AsideLog {
+pub struct StrayLog {
     /// The directory name, which [`LogManager::remove_aside`] takes.
     pub name: String,
     /// The directory's path.
@@ -120,7 +120,7 @@ pub struct AsideLog {
     /// When it became stray, in ms since 1970 by this machine's clock.
     pub since_ms: i64,
     /// Why it became stray.
-    pub reason: AsideReason,
+    pub reason: StrayReason,
     /// The leader epoch of its last record, as far as its files say.
     pub last_epoch: Option<LeaderEpoch>,
     /// The log end offset, if it was recorded.
@@ -129,7 +129,7 @@ pub struct AsideLog {
     offsets: PartitionOffsets,
 }
 
-impl AsideLog {
+impl StrayLog {
     /// Loads the stray at `path` from its properties file, or from its name if an earlier version renamed it.
     pub(super) fn load(path: &Path, directory: DirectoryId) -> Self {
         let name = path
@@ -138,15 +138,15 @@ impl AsideLog {
             .to_string_lossy()
             .into_owned();
         let topic_id = partition_metadata::load(path).ok().flatten();
-        let note = Note::load(path);
+        let note = StrayProperties::load(path);
         let (topic, partition) = note
             .as_ref()
             .and_then(|note| note.partition.clone())
             .or_else(|| names::parse_suffixed(&name, Suffix::Stray))
             .unzip();
         let reason = match topic_id {
-            Some(_) => AsideReason::UnknownToMetadata,
-            None => AsideReason::Unidentified,
+            Some(_) => StrayReason::UnknownToMetadata,
+            None => StrayReason::Unidentified,
         };
         Self {
             path: path.to_owned(),
@@ -168,7 +168,7 @@ impl AsideLog {
 
     /// The partition name, if the replica became stray only because it had no topic id and it now has one.
     pub(super) fn identified_since(self) -> Option<PartitionName> {
-        let is_known = self.reason == AsideReason::Unidentified && self.topic_id.is_some();
+        let is_known = self.reason == StrayReason::Unidentified && self.topic_id.is_some();
         self.topic.zip(self.partition).filter(|_| is_known)
     }
 
@@ -181,11 +181,11 @@ impl AsideLog {
     /// Whether this was the broker's current replica when it became stray, regardless of the current assignment.
     fn was_the_replica(&self) -> bool {
         match self.reason {
-            AsideReason::UnknownToMetadata
-            | AsideReason::Reassigned
-            | AsideReason::Unidentified
-            | AsideReason::NameTaken => true,
-            AsideReason::LiesElsewhere | AsideReason::MovedAway | AsideReason::Damaged => false,
+            StrayReason::UnknownToMetadata
+            | StrayReason::Reassigned
+            | StrayReason::Unidentified
+            | StrayReason::NameTaken => true,
+            StrayReason::LiesElsewhere | StrayReason::MovedAway | StrayReason::Damaged => false,
         }
     }
 }
@@ -198,21 +198,21 @@ fn last_epoch(dir: &Path) -> Option<LeaderEpoch> {
 
 /// The contents of a stray's properties file.
 #[derive(Clone, Debug)]
-struct Note {
+struct StrayProperties {
     partition: Option<PartitionName>,
     since_ms: i64,
-    reason: AsideReason,
+    reason: StrayReason,
     log_end: Option<Offset>,
     offsets: PartitionOffsets,
 }
 
-impl Note {
+impl StrayProperties {
     fn store(&self, dir: &Path) -> Result<(), StorageError> {
         let mut pairs = vec![
             ("reason", self.reason.code().to_owned()),
             ("since.ms", self.since_ms.to_string()),
         ];
-        if self.reason == AsideReason::Reassigned {
+        if self.reason == StrayReason::Reassigned {
             pairs.push(("reassigned", true.to_string()));
         }
         if let Some((topic, partition)) = &self.partition {
@@ -245,8 +245,8 @@ impl Note {
         Some(Self {
             partition: topic.zip(partition.map(PartitionIndex)),
             since_ms: pairs.get("since.ms")?.parse().ok()?,
-            reason: match AsideReason::parse(pairs.get("reason")?)? {
-                AsideReason::UnknownToMetadata if pairs.contains_key("reassigned") => AsideReason::Reassigned,
+            reason: match StrayReason::parse(pairs.get("reason")?)? {
+                StrayReason::UnknownToMetadata if pairs.contains_key("reassigned") => StrayReason::Reassigned,
                 reason => reason,
             },
             log_end: offset("log.end"),
@@ -264,11 +264,11 @@ impl Note {
 pub(super) fn note_reason(
     dir: &Path,
     name: &PartitionName,
-    reason: AsideReason,
+    reason: StrayReason,
     offsets: PartitionOffsets,
     log_end: Option<Offset>,
 ) {
-    let note = Note {
+    let note = StrayProperties {
         partition: Some(name.clone()),
         since_ms: wall_clock_ms(),
         reason,
@@ -292,7 +292,7 @@ pub(super) fn forget_reason(dir: &Path) {
 
 /// The error of [`LogManager::remove_aside`].
 #[derive(Debug, thiserror::Error)]
-pub enum RemoveAsideError {
+pub enum RemoveStrayError {
     /// No stray replica has this name.
     #[error("nothing called {0:?} lies aside in this broker's log directories")]
     Unknown(String),
@@ -303,7 +303,7 @@ pub enum RemoveAsideError {
 
 impl LogManager {
     /// Lists the stray replicas in the online log directories, oldest first. Not blocking.
-    pub fn aside(&self) -> Vec<AsideLog> {
+    pub fn aside(&self) -> Vec<StrayLog> {
         self.aside_where(|_| true)
     }
 
@@ -323,22 +323,22 @@ impl LogManager {
     }
 
     /// Like [`LogManager::aside`], but filtered, because there may be as many strays as replicas.
-    fn aside_where(&self, is_wanted: impl Fn(&AsideLog) -> bool) -> Vec<AsideLog> {
+    fn aside_where(&self, is_wanted: impl Fn(&StrayLog) -> bool) -> Vec<StrayLog> {
         let online = self.online_directories();
         let aside = self.aside.lock();
         let wanted = aside
             .iter()
             .filter(|log| is_wanted(log) && online.contains(&log.directory));
-        let mut wanted: Vec<AsideLog> = wanted.cloned().collect();
+        let mut wanted: Vec<StrayLog> = wanted.cloned().collect();
         drop(aside);
         wanted.sort_by(|a, b| (a.since_ms, &a.name).cmp(&(b.since_ms, &b.name)));
         wanted
     }
 
     /// Permanently removes the stray with this name. Its files are deleted in the background.
-    pub fn remove_aside(&self, name: &str) -> Result<AsideLog, RemoveAsideError> {
+    pub fn remove_aside(&self, name: &str) -> Result<StrayLog, RemoveStrayError> {
         let Some(log) = self.aside_where(|log| log.name == name).pop() else {
-            return Err(RemoveAsideError::Unknown(name.to_owned()));
+            return Err(RemoveStrayError::Unknown(name.to_owned()));
         };
         self.discard_aside(&log, false)?;
         Ok(log)
@@ -355,13 +355,13 @@ impl LogManager {
 
     /// Adds a directory to the list of strays.
     pub(super) fn note_aside(&self, path: &Path, directory: usize) {
-        let log = AsideLog::load(path, self.directories[directory].id());
+        let log = StrayLog::load(path, self.directories[directory].id());
         self.aside.lock().push(log);
     }
 
     /// Renames a stray for removal. `counts` is true for a topic deletion, which also deletes the replica itself, so
     /// that the next startup does not report it as missing.
-    fn discard_aside(&self, log: &AsideLog, counts: bool) -> Result<(), StorageError> {
+    fn discard_aside(&self, log: &StrayLog, counts: bool) -> Result<(), StorageError> {
         let Some(home) = self.online(log.directory).map(|at| &self.directories[at]) else {
             return Err(StorageError::Offline {
                 directory: log.directory,
@@ -397,10 +397,10 @@ impl LogManager {
         home: Option<DirectoryId>,
         config: &LogConfig,
     ) -> Result<Option<Arc<Log>>, StorageError> {
-        let may_return = |log: &AsideLog| log.is_of(partition, name) && log.reason != AsideReason::Damaged;
+        let may_return = |log: &StrayLog| log.is_of(partition, name) && log.reason != StrayReason::Damaged;
         let mut candidates = self.aside_where(may_return);
         let named = candidates.iter().rposition(|log| Some(log.directory) == home);
-        let Some(at) = named.or_else(|| candidates.iter().rposition(AsideLog::was_the_replica)) else {
+        let Some(at) = named.or_else(|| candidates.iter().rposition(StrayLog::was_the_replica)) else {
             return Ok(None);
         };
         let log = candidates.swap_remove(at);
@@ -445,7 +445,7 @@ impl LogManager {
     /// Removes the old copies of replicas that have moved to another directory and are intact there. They are left over
     /// if the process stopped or a disk operation failed before their removal.
     pub(super) fn discard_moved_away_copies(&self) {
-        for aside in self.aside_where(|log| log.reason == AsideReason::MovedAway) {
+        for aside in self.aside_where(|log| log.reason == StrayReason::MovedAway) {
             let id = aside.topic_id.zip(aside.partition);
             let partition = id.map(|(topic_id, index)| TopicPartition::new(topic_id, index));
             let hosted = partition.and_then(|id| self.replicas.read().hosted.get(&id).cloned());

@@ -138,16 +138,16 @@ pub struct CleanupBounds {
 
 pub(super) type BoundsLookup = dyn Fn(TopicPartition) -> Option<CleanupBounds> + Send + Sync;
 
-struct Upkeep {
+struct Maintenance {
     manager: Weak<LogManager>,
     bounds: Arc<BoundsLookup>,
     started: Monotonic,
     schedule: Schedule,
 }
 
-impl fmt::Debug for Upkeep {
+impl fmt::Debug for Maintenance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Upkeep")
+        f.debug_struct("Maintenance")
             .field("schedule", &self.schedule)
             .finish_non_exhaustive()
     }
@@ -164,7 +164,7 @@ impl LogManager {
     ) -> io::Result<()> {
         let now = Monotonic::now();
         let bounds: Arc<BoundsLookup> = Arc::new(bounds);
-        let upkeep = Upkeep {
+        let upkeep = Maintenance {
             manager: Arc::downgrade(self),
             bounds: Arc::clone(&bounds),
             started: now,
@@ -240,7 +240,7 @@ impl LogManager {
                 deleting.push(Arc::downgrade(&log));
             }
             if work.is_flush_due {
-                self.flusher.request(log, Arc::new(Unattended));
+                self.flusher.request(log, Arc::new(NoopFlushListener));
             }
         }
         self.remover.look_at(deleting);
@@ -249,9 +249,9 @@ impl LogManager {
 
 /// Nobody waits for the flush: a log that fails notes it by itself.
 #[derive(Debug)]
-struct Unattended;
+struct NoopFlushListener;
 
-impl FlushListener for Unattended {
+impl FlushListener for NoopFlushListener {
     fn flushed(&self, result: Result<Offset, FlushFailed>) {
         if let Err(error) = result {
             tracing::debug!(?error, "a flush by time failed");
@@ -259,7 +259,7 @@ impl FlushListener for Unattended {
     }
 }
 
-impl Upkeep {
+impl Maintenance {
     fn run(mut self, signal: &Signal) {
         loop {
             let Some(manager) = self.manager.upgrade() else {

@@ -11,18 +11,18 @@ use std::{path::PathBuf, sync::Arc};
 use protocol::{DirectoryId, Offset, TopicPartition};
 
 use super::{
-    Hosted, LogManager, Offline, Replicas, aside::AsideReason, delete::Fate, directory::PartitionOffsets,
+    HostedLog, LogManager, Offline, Replicas, aside::StrayReason, delete::Disposal, directory::PartitionOffsets,
 };
 use crate::{checkpoint::PartitionName, error::StorageError, log::Log, log_config::LogConfig};
 
 /// One directory's copy of a replica: the open log, or the reason why it failed to open.
 #[derive(Clone, Debug)]
-pub(super) enum Claim {
-    Open(Hosted),
+pub(super) enum ReplicaCopy {
+    Open(HostedLog),
     Closed(Offline),
 }
 
-impl Claim {
+impl ReplicaCopy {
     pub(super) fn name(&self) -> &PartitionName {
         match self {
             Self::Open(hosted) => &hosted.name,
@@ -47,7 +47,7 @@ impl Claim {
     }
 
     /// The log, if it opened.
-    pub(super) fn open(&self) -> Option<&Hosted> {
+    pub(super) fn open(&self) -> Option<&HostedLog> {
         match self {
             Self::Open(hosted) => Some(hosted),
             Self::Closed(_) => None,
@@ -57,21 +57,21 @@ impl Claim {
 
 impl Replicas {
     /// Records a directory's copy of a partition. A second copy makes the partition contested.
-    pub(super) fn claim(&mut self, partition: TopicPartition, claim: Claim) {
+    pub(super) fn claim(&mut self, partition: TopicPartition, claim: ReplicaCopy) {
         if let Some(claims) = self.contested.get_mut(&partition) {
             claims.push(claim);
             return;
         }
-        let earlier = self.hosted.remove(&partition).map(Claim::Open);
-        let earlier = earlier.or_else(|| self.offline.remove(&partition).map(Claim::Closed));
+        let earlier = self.hosted.remove(&partition).map(ReplicaCopy::Open);
+        let earlier = earlier.or_else(|| self.offline.remove(&partition).map(ReplicaCopy::Closed));
         match (earlier, claim) {
             (Some(earlier), claim) => {
                 self.contested.insert(partition, vec![earlier, claim]);
             }
-            (None, Claim::Open(hosted)) => {
+            (None, ReplicaCopy::Open(hosted)) => {
                 self.hosted.insert(partition, hosted);
             }
-            (None, Claim::Closed(offline)) => {
+            (None, ReplicaCopy::Closed(offline)) => {
                 self.offline.insert(partition, offline);
             }
         }
@@ -79,17 +79,17 @@ impl Replicas {
 
     /// Puts back a copy that [`Self::take`] removed from a contested partition. The partition stays contested, because
     /// the metadata may name a copy that is gone.
-    pub(super) fn keep_contested(&mut self, partition: TopicPartition, claim: Claim) {
+    pub(super) fn keep_contested(&mut self, partition: TopicPartition, claim: ReplicaCopy) {
         self.contested.entry(partition).or_default().push(claim);
     }
 
     /// Removes and returns the partition's copy, or one of its copies if it is contested.
-    pub(super) fn take(&mut self, partition: TopicPartition) -> Option<Claim> {
+    pub(super) fn take(&mut self, partition: TopicPartition) -> Option<ReplicaCopy> {
         if let Some(hosted) = self.hosted.remove(&partition) {
-            return Some(Claim::Open(hosted));
+            return Some(ReplicaCopy::Open(hosted));
         }
         if let Some(offline) = self.offline.remove(&partition) {
-            return Some(Claim::Closed(offline));
+            return Some(ReplicaCopy::Closed(offline));
         }
         let claims = self.contested.get_mut(&partition)?;
         let claim = claims.pop();
@@ -100,7 +100,7 @@ impl Replicas {
     }
 
     /// Every log that is open under its partition's name, used or contested.
-    pub(super) fn open_logs(&self) -> impl Iterator<Item = (TopicPartition, &Hosted)> {
+    pub(super) fn open_logs(&self) -> impl Iterator<Item = (TopicPartition, &HostedLog)> {
         let contested = self.contested_claims();
         let contested = contested.filter_map(|(partition, claim)| Some((partition, claim.open()?)));
         let used = self.hosted.iter().map(|(&partition, hosted)| (partition, hosted));
@@ -108,7 +108,7 @@ impl Replicas {
     }
 
     /// Every copy of every contested partition.
-    pub(super) fn contested_claims(&self) -> impl Iterator<Item = (TopicPartition, &Claim)> {
+    pub(super) fn contested_claims(&self) -> impl Iterator<Item = (TopicPartition, &ReplicaCopy)> {
         let claims = self.contested.iter();
         claims.flat_map(|(&partition, claims)| claims.iter().map(move |claim| (partition, claim)))
     }
@@ -168,11 +168,11 @@ impl LogManager {
         self.home_for(home)?;
         let dirs = listed(&claims);
         let is_meant =
-            |claim: &Claim| claim.name() == name && Some(self.directories[claim.directory()].id()) == home;
-        let (mut meant, mut others): (Vec<Claim>, Vec<Claim>) = claims.into_iter().partition(is_meant);
+            |claim: &ReplicaCopy| claim.name() == name && Some(self.directories[claim.directory()].id()) == home;
+        let (mut meant, mut others): (Vec<ReplicaCopy>, Vec<ReplicaCopy>) = claims.into_iter().partition(is_meant);
         if meant.is_empty() {
             // If the operator has left only one copy, use it.
-            let is_here = |claim: &Claim| {
+            let is_here = |claim: &ReplicaCopy| {
                 let home = &self.directories[claim.directory()];
                 home.is_offline() || claim.dir().try_exists().unwrap_or(true)
             };
@@ -182,7 +182,7 @@ impl LogManager {
                 others.append(&mut meant);
             }
         }
-        let meant = match <[Claim; 1]>::try_from(meant) {
+        let meant = match <[ReplicaCopy; 1]>::try_from(meant) {
             Ok([meant]) => meant,
             Err(meant) => {
                 let how_many = if meant.is_empty() { "none" } else { "several" };
@@ -190,7 +190,7 @@ impl LogManager {
                     path: meant
                         .first()
                         .or_else(|| others.first())
-                        .map(Claim::dir)
+                        .map(ReplicaCopy::dir)
                         .unwrap_or_default(),
                     reason: format!(
                         "the replica lies in {dirs}, and the metadata has it in {how_many} of these: \
@@ -200,7 +200,7 @@ impl LogManager {
             }
         };
         let log = match meant {
-            Claim::Open(hosted) => {
+            ReplicaCopy::Open(hosted) => {
                 let log = Arc::clone(&hosted.log);
                 log.set_config(config.clone());
                 let mut replicas = self.replicas.write();
@@ -208,7 +208,7 @@ impl LogManager {
                 replicas.hosted.insert(partition, hosted);
                 log
             }
-            Claim::Closed(offline) => {
+            ReplicaCopy::Closed(offline) => {
                 let opened = self.open_again(partition, offline, config.clone());
                 let log = opened.map_err(|error| self.still_contested(partition, error, &dirs))?;
                 self.replicas.write().contested.remove(&partition);
@@ -223,7 +223,7 @@ impl LogManager {
                 "the metadata has the replica elsewhere: what lies here is put aside as stray"
             );
             if let Err(error) =
-                self.put_claim_aside(partition, &claim, Fate::Aside(AsideReason::LiesElsewhere))
+                self.put_claim_aside(partition, &claim, Disposal::Aside(StrayReason::LiesElsewhere))
             {
                 self.leave_where_it_is(partition, &claim, &error);
             }
@@ -240,7 +240,7 @@ impl LogManager {
             && let Some(claims) = replicas.contested.get_mut(&partition)
             && let Some(claim) = claims.iter_mut().find(|claim| claim.dir() == offline.dir)
         {
-            *claim = Claim::Closed(offline);
+            *claim = ReplicaCopy::Closed(offline);
         }
         match error {
             StorageError::Failed { path, reason } => StorageError::Failed {
@@ -252,9 +252,9 @@ impl LogManager {
     }
 
     /// Keeps an unselected copy that could not be renamed. The next startup resolves it again.
-    fn leave_where_it_is(&self, partition: TopicPartition, claim: &Claim, error: &StorageError) {
+    fn leave_where_it_is(&self, partition: TopicPartition, claim: &ReplicaCopy, error: &StorageError) {
         tracing::error!(%partition, dir = %claim.dir().display(), %error, "it could not be renamed and stays");
-        let Claim::Open(Hosted { log, name, directory }) = claim else {
+        let ReplicaCopy::Open(HostedLog { log, name, directory }) = claim else {
             return;
         };
         self.directories[*directory].keep_offline(name, offsets_of(partition, log));
@@ -275,7 +275,7 @@ pub(super) fn offsets_of(partition: TopicPartition, log: &Log) -> PartitionOffse
     }
 }
 
-fn listed(claims: &[Claim]) -> String {
+fn listed(claims: &[ReplicaCopy]) -> String {
     let dirs: Vec<String> = claims
         .iter()
         .map(|claim| claim.dir().display().to_string())

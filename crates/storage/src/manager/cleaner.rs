@@ -149,7 +149,7 @@ impl State {
 }
 
 /// A log that is to be compacted now.
-struct Chosen {
+struct CompactionJob {
     partition: TopicPartition,
     log: Arc<Log>,
     subject: Subject,
@@ -322,8 +322,8 @@ impl LogManager {
     }
 
     /// Reserves the dirtiest log that is due for the calling thread.
-    fn take_dirtiest(&self, now_ms: i64, bounds: &BoundsLookup) -> Option<Chosen> {
-        let (mut dirtiest, mut largest): (Option<Chosen>, _) = (None, 0.0_f64);
+    fn take_dirtiest(&self, now_ms: i64, bounds: &BoundsLookup) -> Option<CompactionJob> {
+        let (mut dirtiest, mut largest): (Option<CompactionJob>, _) = (None, 0.0_f64);
         for (partition, log) in self.logs() {
             if !log.config().compact || log.has_failed() || self.is_moving(partition) {
                 continue;
@@ -343,9 +343,9 @@ impl LogManager {
                 }
             };
             largest = largest.max(dirtiness.ratio());
-            let dirtier = |other: &Chosen| dirtiness.ratio() > other.dirtiness.ratio();
+            let dirtier = |other: &CompactionJob| dirtiness.ratio() > other.dirtiness.ratio();
             if may_clean && dirtiness.is_due(&log.config()) && dirtiest.as_ref().is_none_or(dirtier) {
-                dirtiest = Some(Chosen {
+                dirtiest = Some(CompactionJob {
                     partition,
                     log,
                     subject,

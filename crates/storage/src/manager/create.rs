@@ -5,10 +5,10 @@ use std::{fs, sync::Arc};
 use protocol::{DirectoryId, Offset, TopicName, TopicPartition};
 
 use super::{
-    Hosted, LogManager, NewLog, Offline,
-    aside::{AsideReason, note_reason},
+    HostedLog, LogManager, NewLog, Offline,
+    aside::{StrayReason, note_reason},
     closed_segments,
-    delete::Fate,
+    delete::Disposal,
     deletion_clock::wall_clock_ms,
     directory::PartitionOffsets,
     names::{Suffix, suffixed_dir},
@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The result of looking for an existing replica.
-pub(super) enum Sought {
+pub(super) enum ReplicaLookup {
     Open(Arc<Log>),
     /// The replica does not exist here and may be created.
     Absent,
@@ -70,7 +70,7 @@ impl LogManager {
         home: Option<DirectoryId>,
         config: &LogConfig,
     ) -> Result<Arc<Log>, StorageError> {
-        if let Sought::Open(log) = self.seek(partition, name, home, config)? {
+        if let ReplicaLookup::Open(log) = self.seek(partition, name, home, config)? {
             return Ok(log);
         }
         // A preferred directory does not override an offline one that may come back with the log.
@@ -91,14 +91,14 @@ impl LogManager {
         name: &PartitionName,
         home: Option<DirectoryId>,
         config: &LogConfig,
-    ) -> Result<Sought, StorageError> {
+    ) -> Result<ReplicaLookup, StorageError> {
         self.refuse_when_closed()?;
         if let Some(log) = self.found(partition, home)? {
             log.set_config(config.clone());
-            return Ok(Sought::Open(log));
+            return Ok(ReplicaLookup::Open(log));
         }
         if let Some(log) = self.decide_contest(partition, name, home, config)? {
-            return Ok(Sought::Open(log));
+            return Ok(ReplicaLookup::Open(log));
         }
         let offline = self.replicas.read().offline.get(&partition).cloned();
         match offline {
@@ -108,7 +108,7 @@ impl LogManager {
             Some(offline) => {
                 return self
                     .open_again(partition, offline, config.clone())
-                    .map(Sought::Open);
+                    .map(ReplicaLookup::Open);
             }
             None => {}
         }
@@ -117,7 +117,7 @@ impl LogManager {
             if home == Some(directory) {
                 let log = self.finish_swap(partition)?;
                 log.set_config(config.clone());
-                return Ok(Sought::Open(log));
+                return Ok(ReplicaLookup::Open(log));
             }
             // The future log's source is absent. If its directory is only offline, the replica is offline too.
             self.home_for(home)?;
@@ -133,7 +133,7 @@ impl LogManager {
         }
         self.refuse_what_vanished(partition, name, home)?;
         let taken_back = self.take_back(partition, name, home, config)?;
-        Ok(taken_back.map_or(Sought::Absent, Sought::Open))
+        Ok(taken_back.map_or(ReplicaLookup::Absent, ReplicaLookup::Open))
     }
 
     /// Whether the offline replica is a future log without a current log.
@@ -155,7 +155,7 @@ impl LogManager {
         replicas.offline.remove(&partition);
         replicas
             .futures
-            .insert(partition, Hosted { log, name, directory });
+            .insert(partition, HostedLog { log, name, directory });
         Ok(())
     }
 
@@ -206,8 +206,8 @@ impl LogManager {
             return Ok(());
         }
         let reason = match partition_metadata::load(&dir) {
-            Ok(Some(_)) => AsideReason::LiesElsewhere,
-            Ok(None) | Err(_) => AsideReason::Unidentified,
+            Ok(Some(_)) => StrayReason::LiesElsewhere,
+            Ok(None) | Err(_) => StrayReason::Unidentified,
         };
         note_reason(&dir, name, reason, PartitionOffsets::default(), None);
         let stray = suffixed_dir(home.path(), name, Suffix::Stray);
@@ -303,7 +303,7 @@ impl LogManager {
             return Err(StorageError::Closed { path: log.dir() });
         }
         replicas.offline.remove(&partition);
-        let hosted = Hosted {
+        let hosted = HostedLog {
             log: Arc::clone(&log),
             name,
             directory,
@@ -319,7 +319,7 @@ impl LogManager {
         holders.dedup();
         for holder in holders {
             tracing::warn!(%holder, topic = %name.0, partition = %name.1, "its directory's name is wanted for another topic");
-            self.put_aside(holder, Fate::Aside(AsideReason::NameTaken))?;
+            self.put_aside(holder, Disposal::Aside(StrayReason::NameTaken))?;
         }
         Ok(())
     }

@@ -5,23 +5,23 @@ use std::{fs, io};
 use protocol::TopicPartition;
 
 use super::{
-    Hosted, LogManager, Monotonic, Offline,
-    aside::{AsideReason, note_reason},
-    claims::{Claim, offsets_of},
+    HostedLog, LogManager, Monotonic, Offline,
+    aside::{StrayReason, note_reason},
+    claims::{ReplicaCopy, offsets_of},
     names::{Suffix, suffixed_dir},
 };
 use crate::{checkpoint::PartitionName, error::StorageError};
 
 /// What happens to a replica that is taken out of service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum Disposal {
     /// It is removed after a delay.
     Deleted,
     /// It is kept as a stray.
-    Aside(AsideReason),
+    Aside(StrayReason),
 }
 
-impl Fate {
+impl Disposal {
     pub(super) fn suffix(self) -> Suffix {
         match self {
             Self::Deleted => Suffix::Delete,
@@ -35,28 +35,28 @@ impl LogManager {
     /// after `file.delete.delay.ms`. Remaining users of the log get [`StorageError::Closed`]. Deleting an absent
     /// partition succeeds.
     pub fn delete(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_put_aside(partition, Fate::Deleted)
+        self.lock_and_put_aside(partition, Disposal::Deleted)
     }
 
     /// Marks a log as stray because the metadata does not assign it to this broker. It is renamed and closed like a
     /// deleted log, but kept in case the metadata is wrong. [`LogManager::create`] restores it;
     /// [`LogManager::topic_deleted`] and [`LogManager::remove_aside`] remove it.
     pub fn mark_stray(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_put_aside(partition, Fate::Aside(AsideReason::UnknownToMetadata))
+        self.lock_and_put_aside(partition, Disposal::Aside(StrayReason::UnknownToMetadata))
     }
 
     /// Like [`LogManager::mark_stray`], for a replica that the metadata is known to have moved away from this broker.
     pub fn mark_reassigned(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_put_aside(partition, Fate::Aside(AsideReason::Reassigned))
+        self.lock_and_put_aside(partition, Disposal::Aside(StrayReason::Reassigned))
     }
 
     /// Marks a damaged, lost or failed log as stray, so that [`LogManager::create`] can rebuild it. The cluster must no
     /// longer depend on it. Its files are kept and listed by [`LogManager::aside`].
     pub fn mark_damaged(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_put_aside(partition, Fate::Aside(AsideReason::Damaged))
+        self.lock_and_put_aside(partition, Disposal::Aside(StrayReason::Damaged))
     }
 
-    fn lock_and_put_aside(&self, partition: TopicPartition, fate: Fate) -> Result<(), StorageError> {
+    fn lock_and_put_aside(&self, partition: TopicPartition, fate: Disposal) -> Result<(), StorageError> {
         let Some(name) = self.name_of(partition).or_else(|| self.wanted_name(partition)) else {
             return Ok(());
         };
@@ -66,8 +66,8 @@ impl LogManager {
     }
 
     /// As [`LogManager::delete`]; the caller holds the lock on the replica's name.
-    pub(super) fn put_aside(&self, partition: TopicPartition, fate: Fate) -> Result<(), StorageError> {
-        if let Fate::Aside(reason) = fate
+    pub(super) fn put_aside(&self, partition: TopicPartition, fate: Disposal) -> Result<(), StorageError> {
+        if let Disposal::Aside(reason) = fate
             && self.is_unpaired_future(partition)
         {
             return self.put_future_aside(partition, reason);
@@ -76,9 +76,9 @@ impl LogManager {
         let was_contested = self.replicas.read().contested.contains_key(&partition);
         let fate = match fate {
             // It is not known which copy was the replica.
-            Fate::Aside(
-                AsideReason::UnknownToMetadata | AsideReason::Reassigned | AsideReason::NameTaken,
-            ) if was_contested => Fate::Aside(AsideReason::LiesElsewhere),
+            Disposal::Aside(
+                StrayReason::UnknownToMetadata | StrayReason::Reassigned | StrayReason::NameTaken,
+            ) if was_contested => Disposal::Aside(StrayReason::LiesElsewhere),
             fate => fate,
         };
         loop {
@@ -103,31 +103,31 @@ impl LogManager {
     pub(super) fn put_claim_aside(
         &self,
         partition: TopicPartition,
-        claim: &Claim,
-        fate: Fate,
+        claim: &ReplicaCopy,
+        fate: Disposal,
     ) -> Result<(), StorageError> {
         let (name, directory) = (claim.name(), claim.directory());
         let home = &self.directories[directory];
         if home.is_offline() {
             // Nothing can be renamed in an offline directory. The next run that can use it checks the metadata again.
-            if let Claim::Open(hosted) = claim
+            if let ReplicaCopy::Open(hosted) = claim
                 && let Err(error) = hosted.log.close(false)
             {
                 tracing::debug!(%partition, %error, "a log in an offline directory did not close");
             }
             return Ok(());
         }
-        if let Fate::Aside(reason) = fate {
+        if let Disposal::Aside(reason) = fate {
             let (offsets, end) = match claim {
-                Claim::Open(Hosted { log, .. }) => (offsets_of(partition, log), Some(log.log_end_offset())),
-                Claim::Closed(_) => (home.offline_offsets(name), None),
+                ReplicaCopy::Open(HostedLog { log, .. }) => (offsets_of(partition, log), Some(log.log_end_offset())),
+                ReplicaCopy::Closed(_) => (home.offline_offsets(name), None),
             };
             note_reason(&claim.dir(), name, reason, offsets, end);
         }
         let to = suffixed_dir(home.path(), name, fate.suffix());
         let renamed = match claim {
-            Claim::Open(hosted) => hosted.log.rename_dir(&to),
-            Claim::Closed(Offline { dir, .. }) => match fs::rename(dir, &to) {
+            ReplicaCopy::Open(hosted) => hosted.log.rename_dir(&to),
+            ReplicaCopy::Closed(Offline { dir, .. }) => match fs::rename(dir, &to) {
                 // It has vanished: that is why it is offline.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                 renamed => renamed.map_err(StorageError::io("rename", dir)),
@@ -139,21 +139,21 @@ impl LogManager {
         }
         home.give_up(name);
         tracing::info!(%partition, to = %to.display(), "put aside");
-        if let Claim::Open(hosted) = claim
+        if let ReplicaCopy::Open(hosted) = claim
             // A stray is flushed on close, unless the log has failed.
-            && let Err(error) = hosted.log.close(fate != Fate::Deleted && !hosted.log.has_failed())
+            && let Err(error) = hosted.log.close(fate != Disposal::Deleted && !hosted.log.has_failed())
         {
             tracing::warn!(log = %to.display(), %error, "a log that was put aside did not close");
         }
         match (fate, claim) {
-            (Fate::Aside(_), _) => {
+            (Disposal::Aside(_), _) => {
                 if to.is_dir() {
                     self.note_aside(&to, directory);
                 }
             }
-            (Fate::Deleted, Claim::Open(hosted)) => self.schedule_removal_of(&hosted.log),
+            (Disposal::Deleted, ReplicaCopy::Open(hosted)) => self.schedule_removal_of(&hosted.log),
             // Its settings were never read.
-            (Fate::Deleted, Claim::Closed(_)) => {
+            (Disposal::Deleted, ReplicaCopy::Closed(_)) => {
                 self.schedule_removal(to, Monotonic::now() + self.config.file_delete_delay);
             }
         }
@@ -164,7 +164,7 @@ impl LogManager {
 
     pub(super) fn name_of(&self, partition: TopicPartition) -> Option<PartitionName> {
         let replicas = self.replicas.read();
-        let open = |hosted: &Hosted| hosted.name.clone();
+        let open = |hosted: &HostedLog| hosted.name.clone();
         let hosted = replicas.hosted.get(&partition).map(open);
         let offline = || {
             replicas

@@ -30,7 +30,7 @@ use crate::{
     disk,
     durable_file::sync_dir,
     error::StorageError,
-    health::{Bell, DirectoryHealth},
+    health::{DirectoryChangeNotifier, DirectoryHealth},
     meta_properties::{self, MetaProperties},
     partition_metadata, syncfs,
 };
@@ -193,7 +193,7 @@ impl DataDirectory {
         path: &Path,
         cluster_id: Option<&ClusterId>,
         node_id: BrokerId,
-        bell: &Arc<Bell>,
+        bell: &Arc<DirectoryChangeNotifier>,
     ) -> Result<Self, OpenError> {
         if !path.is_dir() {
             fs::create_dir_all(path).map_err(StorageError::io("create", path))?;

@@ -7,20 +7,20 @@ use std::{
 
 use protocol::{PartitionIndex, TopicId, TopicName, TopicPartition};
 
-use super::Hosted;
+use super::HostedLog;
 use crate::checkpoint::PartitionName;
 
 /// Reads as a map. Creating a log asks it who has a name and how full the disks are, which must not take a walk over all logs.
 #[derive(Debug, Default)]
 pub(super) struct HostedLogs {
-    logs: HashMap<TopicPartition, Hosted>,
+    logs: HashMap<TopicPartition, HostedLog>,
     /// Nearly always one topic has a name; one that was deleted while the broker was away may have it too.
     by_name: HashMap<TopicName, BTreeSet<(PartitionIndex, TopicId)>>,
     per_directory: HashMap<usize, usize>,
 }
 
 impl Deref for HostedLogs {
-    type Target = HashMap<TopicPartition, Hosted>;
+    type Target = HashMap<TopicPartition, HostedLog>;
 
     fn deref(&self) -> &Self::Target {
         &self.logs
@@ -28,7 +28,7 @@ impl Deref for HostedLogs {
 }
 
 impl HostedLogs {
-    pub(super) fn insert(&mut self, partition: TopicPartition, hosted: Hosted) {
+    pub(super) fn insert(&mut self, partition: TopicPartition, hosted: HostedLog) {
         self.remove(&partition);
         let of_name = self.by_name.entry(hosted.name.0.clone()).or_default();
         of_name.insert((partition.partition, partition.topic_id));
@@ -36,7 +36,7 @@ impl HostedLogs {
         self.logs.insert(partition, hosted);
     }
 
-    pub(super) fn remove(&mut self, partition: &TopicPartition) -> Option<Hosted> {
+    pub(super) fn remove(&mut self, partition: &TopicPartition) -> Option<HostedLog> {
         let hosted = self.logs.remove(partition)?;
         let of_name = self.by_name.get_mut(&hosted.name.0).expect("noted with the log");
         of_name.remove(&(partition.partition, partition.topic_id));

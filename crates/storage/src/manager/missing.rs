@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use protocol::{DirectoryId, Offset, TopicPartition};
 
 use super::{
-    Hosted, LogManager, Offline,
-    claims::Claim,
+    HostedLog, LogManager, Offline,
+    claims::ReplicaCopy,
     directory::{CheckpointedOffsets, DataDirectory, Listing},
 };
 use crate::{checkpoint::PartitionName, error::StorageError};
@@ -73,7 +73,7 @@ impl LogManager {
                     continue;
                 }
                 let missed = self.missed(directory, &name);
-                self.replicas.write().claim(partition, Claim::Closed(missed));
+                self.replicas.write().claim(partition, ReplicaCopy::Closed(missed));
             }
         }
     }
@@ -83,8 +83,8 @@ impl LogManager {
         let replicas = self.replicas.read();
         let claims = replicas.contested.get(&partition).into_iter().flatten();
         let open = replicas.hosted.get(&partition).into_iter();
-        let open = open.chain(claims.filter_map(Claim::open));
-        open.map(|Hosted { log, .. }| log.log_end_offset()).max()
+        let open = open.chain(claims.filter_map(ReplicaCopy::open));
+        open.map(|HostedLog { log, .. }| log.log_end_offset()).max()
     }
 
     /// Fails a replica whose log has disappeared from its assigned directory, because an empty replacement would be

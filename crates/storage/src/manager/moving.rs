@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use protocol::{DirectoryId, Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::{
-    Hosted, LogManager, Monotonic,
-    aside::{AsideReason, forget_reason, note_reason},
+    HostedLog, LogManager, Monotonic,
+    aside::{StrayReason, forget_reason, note_reason},
     claims::offsets_of,
-    delete::Fate,
+    delete::Disposal,
     deletion_clock::wall_clock_ms,
     describe::absolute,
     names::{Suffix, may_have_future, suffixed_dir},
@@ -35,9 +35,9 @@ const WISHES_MAX: usize = 10_000;
 
 /// The preferred log directories of partitions that are not on this broker yet. As in Kafka, they are not persisted.
 #[derive(Debug, Default)]
-pub(super) struct Wishes(Mutex<HashMap<PartitionName, DirectoryId>>);
+pub(super) struct PreferredLogDirs(Mutex<HashMap<PartitionName, DirectoryId>>);
 
-impl Wishes {
+impl PreferredLogDirs {
     /// Removes and returns the partition's preferred directory.
     pub(super) fn take(&self, name: &PartitionName) -> Option<DirectoryId> {
         self.0.lock().remove(name)
@@ -149,7 +149,7 @@ impl LogManager {
         };
         log.live_in(Arc::clone(home.health()));
         tracing::info!(%partition, to = %dir.display(), "a replica begins to move to another log directory");
-        let future = Hosted {
+        let future = HostedLog {
             log: Arc::clone(&log),
             name,
             directory,
@@ -169,18 +169,18 @@ impl LogManager {
 
     /// As [`LogManager::cancel_move`]; the caller holds the lock on the partition's name.
     pub(super) fn drop_future(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.end_future(partition, Fate::Deleted)
+        self.end_future(partition, Disposal::Deleted)
     }
 
     /// Renames and closes a future log, which is removed at once, or kept.
-    fn end_future(&self, partition: TopicPartition, fate: Fate) -> Result<(), StorageError> {
+    fn end_future(&self, partition: TopicPartition, fate: Disposal) -> Result<(), StorageError> {
         let Some(future) = self.replicas.write().futures.remove(&partition) else {
             return Ok(());
         };
         let home = &self.directories[future.directory];
         tracing::info!(%partition, dir = %future.log.dir().display(), "the replica's move ends");
         if !home.is_offline() {
-            if let Fate::Aside(reason) = fate {
+            if let Disposal::Aside(reason) = fate {
                 let offsets = offsets_of(partition, &future.log);
                 note_reason(&future.log.dir(), &future.name, reason, offsets, None);
             }
@@ -191,8 +191,8 @@ impl LogManager {
                 return Err(error);
             }
             match fate {
-                Fate::Deleted => self.schedule_removal(to, Monotonic::now()),
-                Fate::Aside(_) => self.note_aside(&to, future.directory),
+                Disposal::Deleted => self.schedule_removal(to, Monotonic::now()),
+                Disposal::Aside(_) => self.note_aside(&to, future.directory),
             }
         }
         if let Err(error) = future.log.close(false) {
@@ -239,7 +239,7 @@ impl LogManager {
         note_reason(
             &current.log.dir(),
             &name,
-            AsideReason::MovedAway,
+            StrayReason::MovedAway,
             offsets,
             Some(end),
         );
@@ -278,7 +278,7 @@ impl LogManager {
         {
             let mut replicas = self.replicas.write();
             replicas.futures.remove(&partition);
-            let moved = Hosted {
+            let moved = HostedLog {
                 log: Arc::clone(&future.log),
                 name: name.clone(),
                 directory: future.directory,
@@ -301,7 +301,7 @@ impl LogManager {
     }
 
     /// Prepares the new directory for the swap.
-    fn prepare_place(&self, current: &Log, future: &Hosted) -> Result<(), StorageError> {
+    fn prepare_place(&self, current: &Log, future: &HostedLog) -> Result<(), StorageError> {
         self.free_place(future.directory, &future.name)?;
         if self.directories[future.directory].is_given_up(&future.name) {
             self.checkpoint_directory(future.directory)?;
@@ -314,8 +314,8 @@ impl LogManager {
 
     /// Disposes of the replaced log. If the new log is not `durable`, the old one is kept until a startup finds the new
     /// one intact.
-    fn discard_moved_away(&self, moved_away: &Hosted, aside: &Path, durable: bool) {
-        let Hosted { log, name, directory } = moved_away;
+    fn discard_moved_away(&self, moved_away: &HostedLog, aside: &Path, durable: bool) {
+        let HostedLog { log, name, directory } = moved_away;
         let to = suffixed_dir(self.directories[*directory].path(), name, Suffix::Delete);
         match durable.then(|| log.rename_dir(&to)) {
             Some(Ok(())) => self.schedule_removal_of(log),
@@ -341,10 +341,10 @@ impl LogManager {
     pub(super) fn put_future_aside(
         &self,
         partition: TopicPartition,
-        reason: AsideReason,
+        reason: StrayReason,
     ) -> Result<(), StorageError> {
         let name = self.name_of(partition);
-        self.end_future(partition, Fate::Aside(reason))?;
+        self.end_future(partition, Disposal::Aside(reason))?;
         if let Some(name) = name {
             self.miss_no_longer(partition, &name);
         }

@@ -14,7 +14,7 @@ use protocol::{DirectoryId, TopicName, TopicPartition};
 
 use super::{
     LogManager, Offline,
-    create::{Sought, options},
+    create::{ReplicaLookup, options},
     names::{Suffix, suffixed_dir},
 };
 use crate::{
@@ -42,9 +42,9 @@ impl NewLog {
 }
 
 /// A directory that does not have its partition's name yet, and goes unless it gets it.
-struct Unnamed(Option<PathBuf>);
+struct TemporaryLogDir(Option<PathBuf>);
 
-impl Unnamed {
+impl TemporaryLogDir {
     fn path(&self) -> &Path {
         self.0.as_deref().expect("taken only by what consumes it")
     }
@@ -56,7 +56,7 @@ impl Unnamed {
     }
 }
 
-impl Drop for Unnamed {
+impl Drop for TemporaryLogDir {
     fn drop(&mut self) {
         if let Some(path) = &self.0 {
             // The next start removes it otherwise.
@@ -135,7 +135,7 @@ impl LogManager {
         let home = Some(self.directories[directory].id());
         matches!(
             self.seek(log.partition, &name, home, &log.config),
-            Ok(Sought::Absent)
+            Ok(ReplicaLookup::Absent)
         )
     }
 
@@ -155,7 +155,7 @@ impl LogManager {
     }
 
     /// Frees the partition's name, and makes an empty directory that is to get it.
-    fn begin_directory(&self, directory: usize, name: &PartitionName) -> Result<Unnamed, StorageError> {
+    fn begin_directory(&self, directory: usize, name: &PartitionName) -> Result<TemporaryLogDir, StorageError> {
         let home = &self.directories[directory];
         if home.is_given_up(name) {
             self.checkpoint_directory(directory)?;
@@ -163,7 +163,7 @@ impl LogManager {
         self.free_place(directory, name)?;
         let path = suffixed_dir(home.path(), name, Suffix::New);
         disk::create_dir(&path)?;
-        Ok(Unnamed(Some(path)))
+        Ok(TemporaryLogDir(Some(path)))
     }
 
     fn open_new(&self, directory: usize, log: &NewLog) -> Result<Arc<Log>, StorageError> {

@@ -21,7 +21,7 @@ const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 
 /// A replica that was asked for and could not be had.
 #[derive(Clone, Debug)]
-struct Wanted {
+struct PendingRetry {
     name: PartitionName,
     home: Option<DirectoryId>,
     config: LogConfig,
@@ -32,7 +32,7 @@ struct Wanted {
 /// Replicas to try again, and who wants to know when one is here.
 #[derive(Default)]
 pub(super) struct Retries {
-    wanted: Mutex<HashMap<TopicPartition, Wanted>>,
+    wanted: Mutex<HashMap<TopicPartition, PendingRetry>>,
     listener: OnceLock<Box<dyn Fn(TopicPartition) + Send + Sync>>,
 }
 
@@ -66,7 +66,7 @@ impl LogManager {
             return;
         }
         let pause = wanted.get(&partition).map_or(PAUSES[0], |wanted| wanted.pause);
-        let again = Wanted {
+        let again = PendingRetry {
             name: name.clone(),
             home,
             config: config.clone(),
@@ -99,7 +99,7 @@ impl LogManager {
         let Some((partition, wanted)) = self.first_due(now) else {
             return;
         };
-        let Wanted {
+        let PendingRetry {
             name, home, config, ..
         } = &wanted;
         let outcome = {
@@ -127,7 +127,7 @@ impl LogManager {
         }
     }
 
-    fn first_due(&self, now: Monotonic) -> Option<(TopicPartition, Wanted)> {
+    fn first_due(&self, now: Monotonic) -> Option<(TopicPartition, PendingRetry)> {
         let wanted = self.retries.wanted.lock();
         let due = wanted.iter().filter(|(_, wanted)| wanted.due <= now);
         let first = due.min_by_key(|(id, wanted)| (wanted.due, **id));

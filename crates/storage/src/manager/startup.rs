@@ -19,9 +19,9 @@ use parking_lot::RwLock;
 use protocol::{BrokerEpoch, Offset, TopicPartition};
 
 use super::{
-    Background, Hosted, LogManager, ManagerConfig, Monotonic, NameLocks, Offline, OpenError, Replicas,
-    aside::AsideReason,
-    claims::Claim,
+    Background, HostedLog, LogManager, ManagerConfig, Monotonic, NameLocks, Offline, OpenError, Replicas,
+    aside::StrayReason,
+    claims::ReplicaCopy,
     cleaner::Cleaners,
     closed_segments,
     deletion_clock::wall_clock_ms,
@@ -35,7 +35,7 @@ use crate::{
     descriptors,
     error::StorageError,
     flush::Flusher,
-    health::Bell,
+    health::DirectoryChangeNotifier,
     log::{Log, OpenOptions},
     partition_metadata::{self, PartitionMetadataError},
     recovery::RecoveryReport,
@@ -130,7 +130,7 @@ impl LogManager {
     /// `meta.properties`, or has the same id as another.
     pub fn open(config: ManagerConfig, boot_id: &str) -> Result<(Arc<Self>, StartupReport), OpenError> {
         let limit = descriptors::raise_limit();
-        let bell = Arc::new(Bell::default());
+        let bell = Arc::new(DirectoryChangeNotifier::default());
         let (opened, mut offline_directories) = open_directories(&config, &bell)?;
         let (mut directories, mut found) = (Vec::new(), Vec::new());
         for directory in opened {
@@ -161,7 +161,7 @@ impl LogManager {
             bell,
             replicas: RwLock::new(Replicas::default()),
             names: NameLocks::default(),
-            wishes: moving::Wishes::default(),
+            wishes: moving::PreferredLogDirs::default(),
             remover: super::remover::Remover::default(),
             aside: parking_lot::Mutex::default(),
             retries: Retries::default(),
@@ -347,7 +347,7 @@ impl LogManager {
                 );
                 match known.filter(|&known| restore_identity(&dir, known, &reason)) {
                     Some(topic_id) => (topic_id, true),
-                    None => return put_aside(home, name, &dir, AsideReason::Unidentified, &reason),
+                    None => return put_aside(home, name, &dir, StrayReason::Unidentified, &reason),
                 }
             }
             Err(error @ PartitionMetadataError::Io { .. }) => {
@@ -383,7 +383,7 @@ impl LogManager {
                     home,
                     name,
                     &dir,
-                    AsideReason::Damaged,
+                    StrayReason::Damaged,
                     "more than its identity is gone",
                 )
             }
@@ -417,7 +417,7 @@ impl LogManager {
                 if recovery.lost && !report.damaged.contains(&partition) {
                     report.damaged.push(partition);
                 }
-                replicas.claim(partition, Claim::Open(Hosted { log, name, directory }));
+                replicas.claim(partition, ReplicaCopy::Open(HostedLog { log, name, directory }));
             }
             Loaded::Failed(partition, error) => {
                 let offline = Offline {
@@ -428,7 +428,7 @@ impl LogManager {
                     may_open: error.is_exhaustion(),
                 };
                 report.failed.push((partition, error));
-                replicas.claim(partition, Claim::Closed(offline));
+                replicas.claim(partition, ReplicaCopy::Closed(offline));
             }
             Loaded::Unidentified(path) => {
                 if path != self.directories[directory].partition_dir(&name) {
@@ -470,7 +470,7 @@ impl LogManager {
                 }
                 replicas
                     .futures
-                    .insert(partition, Hosted { log, name, directory });
+                    .insert(partition, HostedLog { log, name, directory });
             }
             Err(error) if is_copy => {
                 tracing::warn!(dir = %dir.display(), %error, "a future log does not open; its move is over");
@@ -505,9 +505,9 @@ impl LogManager {
         if let Some(offline) = replicas.offline.get(&partition) {
             return of_offline(offline);
         }
-        let of_claim = |claim: &Claim| match claim {
-            Claim::Open(hosted) => hosted.log.first_dirty_offset(),
-            Claim::Closed(offline) => of_offline(offline),
+        let of_claim = |claim: &ReplicaCopy| match claim {
+            ReplicaCopy::Open(hosted) => hosted.log.first_dirty_offset(),
+            ReplicaCopy::Closed(offline) => of_offline(offline),
         };
         replicas
             .contested
@@ -546,7 +546,7 @@ type Failing = Vec<(PathBuf, OpenError)>;
 /// usable.
 fn open_directories(
     config: &ManagerConfig,
-    bell: &Arc<Bell>,
+    bell: &Arc<DirectoryChangeNotifier>,
 ) -> Result<(Vec<DataDirectory>, Failing), OpenError> {
     let (mut opened, mut failing) = (Vec::new(), Failing::new());
     for path in &config.log_dirs {

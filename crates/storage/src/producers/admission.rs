@@ -55,7 +55,7 @@ impl TransactionGuard {
 
 /// The verification that a transactional batch needs before it is appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Joining {
+pub enum TransactionVerification {
     /// Nothing: the producer's transaction is open here. Append with [`Permit::Inside`].
     Open,
     /// Ask the coordinator whether the partition belongs to the transaction (or have it added), then append with
@@ -135,15 +135,15 @@ impl ProducerState {
         epoch: ProducerEpoch,
         version: TransactionVersion,
         leader_epoch: LeaderEpoch,
-    ) -> Result<Joining, SequenceError> {
+    ) -> Result<TransactionVerification, SequenceError> {
         self.check_epoch(producer_id, epoch)?;
         let is_open = self
             .get(producer_id)
             .is_some_and(|entry| entry.epoch == epoch && entry.transaction_start.is_some());
         Ok(if is_open {
-            Joining::Open
+            TransactionVerification::Open
         } else {
-            Joining::Ask(TransactionGuard {
+            TransactionVerification::Ask(TransactionGuard {
                 producer_id,
                 epoch,
                 version,

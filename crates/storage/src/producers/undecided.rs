@@ -7,7 +7,7 @@ use protocol::Offset;
 
 /// Transactions by the offset of their first record, which belongs to one of them alone.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Undecided {
+pub(super) struct UndecidedTransactions {
     /// Without a marker.
     open: BTreeSet<Offset>,
     /// With a marker that was not below the high watermark when somebody last told it.
@@ -22,7 +22,7 @@ struct Ended {
     marker: Offset,
 }
 
-impl Undecided {
+impl UndecidedTransactions {
     /// Open transactions that begin at these offsets.
     pub(super) fn of(starts: impl Iterator<Item = Offset>) -> Self {
         Self {
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn a_transaction_holds_until_its_marker_is_committed() {
-        let mut undecided = Undecided::of([Offset(4)].into_iter());
+        let mut undecided = UndecidedTransactions::of([Offset(4)].into_iter());
         undecided.begin(Offset(6));
         undecided.begin(Offset(8));
         undecided.end(Offset(4), Offset(10));

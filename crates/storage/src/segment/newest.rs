@@ -18,7 +18,7 @@ pub(crate) type Newest = Option<(i64, Offset)>;
 
 /// What a sealed segment remembers, with how often its batches had been rewritten then.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Remembered {
+pub(super) struct CachedMaxTimestamp {
     rewritten: u64,
     newest: Newest,
 }
@@ -46,7 +46,7 @@ impl Segment {
             Some(_) => newest,
             None => self.verify_newest(newest)?,
         };
-        *self.newest.lock() = Some(Remembered { rewritten, newest });
+        *self.newest.lock() = Some(CachedMaxTimestamp { rewritten, newest });
         Ok(newest)
     }
 

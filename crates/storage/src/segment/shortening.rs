@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// The position below which bytes of a segment may have been handed to a socket. Senders share the lock, and a
-/// [`Shortening`] excludes them.
+/// [`PendingTruncation`] excludes them.
 #[derive(Debug)]
 pub(super) struct SentBytes(RwLock<AtomicU64>);
 
@@ -43,7 +43,7 @@ impl SentBytes {
 
 /// A prepared cut. Nothing of the segment is sent by `sendfile` until it is applied or dropped.
 #[derive(Debug)]
-pub(crate) struct Shortening<'a> {
+pub(crate) struct PendingTruncation<'a> {
     segment: &'a Segment,
     file: Arc<File>,
     len: u64,
@@ -74,7 +74,7 @@ impl Segment {
     }
 
     /// Prepares to cut the file to `len` bytes. Changes nothing yet, so it may fail for lack of space.
-    pub(crate) fn prepare_shortening(&self, len: u64) -> Result<Shortening<'_>, StorageError> {
+    pub(crate) fn prepare_shortening(&self, len: u64) -> Result<PendingTruncation<'_>, StorageError> {
         let file = self.hold_for_write()?;
         let sent = self.sent.0.write();
         let may_be_in_socket =
@@ -82,7 +82,7 @@ impl Segment {
         let copy = may_be_in_socket
             .then(|| self.copy_prefix(&file, len))
             .transpose()?;
-        Ok(Shortening {
+        Ok(PendingTruncation {
             segment: self,
             file,
             len,
@@ -113,7 +113,7 @@ impl Segment {
     }
 }
 
-impl Shortening<'_> {
+impl PendingTruncation<'_> {
     /// Cuts the file. The cut is durable once the segment's file has been synced.
     pub(crate) fn apply(self) -> Result<(), StorageError> {
         let (segment, path) = (self.segment, self.segment.path(FileKind::Log));

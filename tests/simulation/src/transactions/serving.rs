@@ -18,7 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::batch::TransactionVersion;
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use replication::EndTransaction;
-use storage::producers::{Joining, Origin, Permit};
+use storage::producers::{TransactionVerification, Origin, Permit};
 
 use super::Fault;
 use super::client::{Answer, Place};
@@ -152,12 +152,12 @@ impl World {
         let Producer { id, epoch } = entering.producer;
         match log.producers.join(id, epoch, entering.version, log.epoch) {
             Err(_) => self.refuse(&entering, ErrorCode::InvalidProducerEpoch),
-            Ok(Joining::Open) => self.append(&entering),
-            Ok(Joining::Ask(_)) if self.fault == Some(Fault::NobodyAsks) => {
+            Ok(TransactionVerification::Open) => self.append(&entering),
+            Ok(TransactionVerification::Ask(_)) if self.fault == Some(Fault::NobodyAsks) => {
                 entering.permit = Permit::Unverified;
                 self.append(&entering);
             }
-            Ok(Joining::Ask(guard)) => {
+            Ok(TransactionVerification::Ask(guard)) => {
                 entering.permit = Permit::Begin(guard);
                 self.send_question(entering, 0);
             }

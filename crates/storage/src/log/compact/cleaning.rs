@@ -17,7 +17,7 @@ use super::{CompactError, Compacted, CompactionResources, output::Output, unread
 use crate::{
     compaction::{
         Dirtiness,
-        filter::{Fate, Filter, FilterError, Filtered, Standing, marker_of, walk},
+        filter::{BatchDecision, Filter, FilterError, Filtered, BatchContext, marker_of, walk},
         offset_map::{OffsetMap, OffsetMapBuilder},
         plan::{self, SegmentFacts},
         removal::{PendingRemoval, RemovalBounds},
@@ -69,7 +69,7 @@ struct Cleaning<'a> {
 }
 
 /// What the batches tell of those behind them, while segments are written anew.
-struct Passed {
+struct RewriteState {
     transactions: Transactions,
     /// Of the last batch.
     epoch: Option<LeaderEpoch>,
@@ -318,7 +318,7 @@ impl Cleaning<'_> {
         now_ms: i64,
     ) -> Result<Option<PendingRemoval>, CompactError> {
         let config = self.log.config();
-        let mut passed = Passed {
+        let mut passed = RewriteState {
             transactions: Transactions::new(aborted),
             epoch: None,
             pending: None,
@@ -380,7 +380,7 @@ impl Cleaning<'_> {
         &mut self,
         old: &[Sealed],
         filter: &Filter<'_>,
-        passed: &mut Passed,
+        passed: &mut RewriteState,
     ) -> Result<Option<u64>, CompactError> {
         let mut output = Output::create(self.log, old[0].segment.base(), self.resources.io_buffer)?;
         let mut changed = old.len() > 1;
@@ -401,12 +401,12 @@ impl Cleaning<'_> {
                 done.records_read += filtered.records_read;
                 done.records_kept += filtered.records_kept;
                 done.records_without_key += filtered.without_key;
-                changed |= filtered.fate != Fate::Untouched;
+                changed |= filtered.fate != BatchDecision::Untouched;
                 if let Some(due_ms) = self.next_cleaning_ms(header, &filtered, filter) {
                     let end = header.next_offset();
                     passed.pending = Some(PendingRemoval { due_ms, end }.merge(passed.pending));
                 }
-                if filtered.fate == Fate::Dropped {
+                if filtered.fate == BatchDecision::Dropped {
                     dropped_last = Some(emptied(batch));
                     return Ok(ControlFlow::Continue(()));
                 }
@@ -459,7 +459,7 @@ impl Cleaning<'_> {
         }
         // Its marker may be alone now, which only the next cleaning sees.
         let frees_marker =
-            header.is_transactional() && header.record_count > 0 && filtered.fate == Fate::Dropped;
+            header.is_transactional() && header.record_count > 0 && filtered.fate == BatchDecision::Dropped;
         filtered
             .horizon_ms
             .or_else(|| frees_marker.then_some(filter.horizon_ms))
@@ -471,8 +471,8 @@ impl Cleaning<'_> {
         header: &BatchHeader,
         batch: &[u8],
         filter: &Filter<'_>,
-        passed: &mut Passed,
-    ) -> Result<Standing, FilterError> {
+        passed: &mut RewriteState,
+    ) -> Result<BatchContext, FilterError> {
         // Where an epoch begins is known from its first batch: to a follower that has nothing else, and to
         // a recovery that walks the batches.
         let begins_epoch = passed.epoch.replace(header.leader_epoch) != Some(header.leader_epoch);
@@ -481,14 +481,14 @@ impl Cleaning<'_> {
         if header.is_control() {
             let lone_marker = passed.transactions.on_marker(header, marker_of(batch, header)?);
             let over = filter.may_remove(header, header.last_offset());
-            return Ok(Standing {
+            return Ok(BatchContext {
                 // The last word about a producer also says which coordinator had it.
                 discard_records: lone_marker && over && !is_last,
                 keep_empty,
                 lone_marker,
             });
         }
-        Ok(Standing {
+        Ok(BatchContext {
             discard_records: passed.transactions.on_data(header),
             keep_empty,
             lone_marker: false,

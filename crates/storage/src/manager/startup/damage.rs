@@ -11,7 +11,7 @@ use crate::{
     error::StorageError,
     log::Log,
     manager::{
-        aside::{AsideLog, AsideReason, forget_reason, note_reason},
+        aside::{StrayLog, StrayReason, forget_reason, note_reason},
         closed_segments::{self, Segments},
         directory::{DataDirectory, Listing, PartitionOffsets},
         names::{Suffix, suffixed_dir},
@@ -64,7 +64,7 @@ pub(super) fn return_identified(home: &DataDirectory, listing: &mut Listing) {
         if *suffix != Suffix::Stray {
             return true;
         }
-        let Some(name) = AsideLog::load(path, home.id()).identified_since() else {
+        let Some(name) = StrayLog::load(path, home.id()).identified_since() else {
             return true;
         };
         let dir = home.partition_dir(&name);
@@ -103,7 +103,7 @@ pub(super) fn put_aside(
     home: &DataDirectory,
     name: &PartitionName,
     dir: &Path,
-    kind: AsideReason,
+    kind: StrayReason,
     reason: &str,
 ) -> Loaded {
     let to = suffixed_dir(home.path(), name, Suffix::Stray);

@@ -40,7 +40,7 @@ fn what_the_metadata_does_not_know_is_never_removed_by_time() {
                 Some(topic("orders")),
                 Some(PartitionIndex(3)),
                 Some(partition.topic_id),
-                AsideReason::UnknownToMetadata
+                StrayReason::UnknownToMetadata
             )
         );
         assert!(aside.bytes > 0 && aside.since_ms > 0 && aside.path.is_dir());
@@ -71,7 +71,7 @@ fn what_the_metadata_knows_again_is_taken_back_whole() {
         };
         assert_eq!(
             (aside.topic_id, aside.reason),
-            (Some(other.topic_id), AsideReason::NameTaken)
+            (Some(other.topic_id), StrayReason::NameTaken)
         );
         manager.close(None);
         drop((log, manager));
@@ -90,7 +90,7 @@ fn what_an_earlier_version_put_aside_is_treated_the_same() {
     fs::remove_file(path.join("aside.properties")).expect("the earlier version has none");
     let (manager, _) = open(dir.path());
     manager.remove_due(Monotonic::now() + YEAR);
-    assert_eq!(manager.aside()[0].reason, AsideReason::UnknownToMetadata);
+    assert_eq!(manager.aside()[0].reason, StrayReason::UnknownToMetadata);
     assert!(contains(&create(&manager, partition, "orders"), "a value"));
 }
 
@@ -106,7 +106,7 @@ fn what_was_damaged_is_kept_and_not_taken_back() {
         Offset::ZERO
     );
     manager.remove_due(Monotonic::now() + YEAR);
-    assert_eq!(manager.aside()[0].reason, AsideReason::Damaged);
+    assert_eq!(manager.aside()[0].reason, StrayReason::Damaged);
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn one_of_them_is_removed_by_its_name() {
     let (manager, partition) = one_aside(dir.path());
     assert!(matches!(
         manager.remove_aside("orders-3"),
-        Err(RemoveAsideError::Unknown(_))
+        Err(RemoveStrayError::Unknown(_))
     ));
     let name = manager.aside()[0].name.clone();
     assert_eq!(manager.remove_aside(&name).expect("removed").name, name);
@@ -186,7 +186,7 @@ fn what_had_no_identity_returns_once_it_has_one() {
     let [aside] = &manager.aside()[..] else {
         panic!("{:?}", manager.aside());
     };
-    assert_eq!((aside.reason, aside.topic_id), (AsideReason::Unidentified, None));
+    assert_eq!((aside.reason, aside.topic_id), (StrayReason::Unidentified, None));
     let path = aside.path.clone();
     drop(manager);
     partition_metadata::store(&path, partition.topic_id).expect("restored by hand");

@@ -334,7 +334,7 @@ fn no_log_is_made_after_the_end() {
 /// Lets the log of a partition fail to open, as a full disk would.
 pub(super) fn exhaust(manager: &LogManager, partition: TopicPartition) {
     let mut replicas = manager.replicas.write();
-    let Hosted { name, directory, log } = replicas.hosted.remove(&partition).expect("open");
+    let HostedLog { name, directory, log } = replicas.hosted.remove(&partition).expect("open");
     manager.directories[directory].keep_offline(&name, offsets_of(partition, &log));
     let offline = Offline {
         dir: log.dir(),

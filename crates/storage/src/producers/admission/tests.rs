@@ -82,7 +82,7 @@ impl Partition {
 
     fn guard(&self, version: TransactionVersion, epoch: i16) -> Permit {
         match self.state.join(PRODUCER, ProducerEpoch(epoch), version, LED) {
-            Ok(Joining::Ask(guard)) => Permit::Begin(guard),
+            Ok(TransactionVerification::Ask(guard)) => Permit::Begin(guard),
             other => panic!("{other:?}"),
         }
     }
@@ -115,7 +115,7 @@ fn a_transaction_begins_with_a_guard_and_goes_on_without() {
     let joined = partition
         .state
         .join(PRODUCER, ProducerEpoch(0), TransactionVersion::V1, LED);
-    assert_eq!(joined, Ok(Joining::Open));
+    assert_eq!(joined, Ok(TransactionVerification::Open));
     assert_eq!(partition.append(inside, TRANSACTIONAL, 0, 1), NEW);
     assert_eq!(
         partition.append(inside, PLAIN, 0, 2),
@@ -396,7 +396,7 @@ fn a_guard_stays_void_after_its_producer_has_expired() {
         let mut partition = Partition::default();
         let ask = |partition: &Partition| match partition.state.join(PRODUCER, ProducerEpoch(0), version, LED)
         {
-            Ok(Joining::Ask(guard)) => Origin::Client(Permit::Begin(guard)),
+            Ok(TransactionVerification::Ask(guard)) => Origin::Client(Permit::Begin(guard)),
             other => panic!("{other:?}"),
         };
         let before_the_marker = ask(&partition);

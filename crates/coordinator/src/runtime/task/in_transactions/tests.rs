@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::ClusterImage;
 use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
 use protocol::{BrokerId, CoordinatorEpoch, ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch};
-use replication::{Joining, Partition, Permit};
+use replication::{TransactionVerification, Partition, Permit};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -181,8 +181,8 @@ impl Bench {
             .partition
             .join_transaction(producer, ProducerEpoch(epoch), version);
         match joining.expect("no older epoch") {
-            Joining::Open => Permit::Inside,
-            Joining::Ask(guard) => Permit::Begin(guard),
+            TransactionVerification::Open => Permit::Inside,
+            TransactionVerification::Ask(guard) => Permit::Begin(guard),
         }
     }
 
