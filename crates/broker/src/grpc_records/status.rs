@@ -162,7 +162,7 @@ mod tests {
         let proto = include_str!("../../../../proto/ottla/v1/records.proto");
         let table = proto
             .lines()
-            .skip_while(|line| !line.contains("become statuses so:"))
+            .skip_while(|line| !line.contains("map to statuses as follows:"))
             .filter_map(|line| line.strip_prefix("//   "));
         let (mut status, mut seen) = ("", 0);
         for row in table {
