@@ -1,4 +1,4 @@
-//! ACLs, users' credentials and client quotas as they stand in the metadata log, and back.
+//! Converts ACLs, SCRAM credentials and client quotas to and from their protobuf form.
 
 use imbl::OrdMap;
 use protocol::grpc::v1::{
@@ -13,11 +13,11 @@ use security::{
 
 use crate::records::record;
 
-/// Kafka's numbers for a filter that takes ACLs of any pattern, and for one that takes those that match a name.
+/// Kafka's codes for the `ANY` and `MATCH` pattern types of an ACL filter.
 const ANY_PATTERN: i32 = 1;
 const MATCH_PATTERN: i32 = 2;
 
-/// An ACL as it crosses nodes.
+/// Encodes an ACL as protobuf.
 pub fn acl_to_wire(acl: &AclBinding) -> v1::Acl {
     v1::Acl {
         resource_type: acl.resource_type.code().into(),
@@ -35,7 +35,7 @@ fn word<T>(what: &str, number: i32, known: impl Fn(i8) -> Option<T>) -> Result<T
     word.ok_or_else(|| format!("{number} is no {what} of an ACL"))
 }
 
-/// Reads an ACL. The error is a sentence that names the value.
+/// Decodes an ACL. The error message names the invalid value.
 pub fn acl_from_wire(acl: &v1::Acl) -> Result<AclBinding, String> {
     Ok(AclBinding {
         resource_type: word("resource type", acl.resource_type, ResourceType::from_code)?,
@@ -48,7 +48,7 @@ pub fn acl_from_wire(acl: &v1::Acl) -> Result<AclBinding, String> {
     })
 }
 
-/// A filter as it crosses nodes.
+/// Encodes an ACL filter as protobuf.
 pub fn filter_to_wire(filter: &AclFilter) -> v1::AclFilter {
     v1::AclFilter {
         resource_type: filter.resource_type.map(|word| word.code().into()),
@@ -65,7 +65,7 @@ pub fn filter_to_wire(filter: &AclFilter) -> v1::AclFilter {
     }
 }
 
-/// Reads a filter. The error is a sentence that names the value.
+/// Decodes an ACL filter. The error message names the invalid value.
 pub fn filter_from_wire(filter: &v1::AclFilter) -> Result<AclFilter, String> {
     fn some<T>(
         number: Option<i32>,
@@ -97,7 +97,7 @@ pub fn acl_record(acl: &AclBinding) -> MetadataRecord {
     }))
 }
 
-/// The record that takes an ACL away.
+/// The record that removes an ACL.
 pub fn remove_acl_record(acl: &AclBinding) -> MetadataRecord {
     record(Record::Acl(AclRecord {
         acl: Some(acl_to_wire(acl)),
@@ -118,7 +118,7 @@ pub fn credential_record(
     }))
 }
 
-/// A credential as it crosses nodes.
+/// Encodes a SCRAM credential as protobuf.
 pub fn credential_to_wire(credential: &ScramCredential) -> v1::ScramCredential {
     v1::ScramCredential {
         salt: credential.salt.clone().into(),
@@ -137,7 +137,7 @@ pub fn quota_record(entity: &QuotaEntity, key: QuotaKey, value: Option<f64>) -> 
     }))
 }
 
-/// An entity as it crosses nodes.
+/// Encodes a quota entity as protobuf.
 pub fn entity_to_wire(entity: &QuotaEntity) -> v1::QuotaEntity {
     let name = |name: &Option<QuotaName>| {
         name.as_ref().map(|name| match name {
@@ -152,7 +152,7 @@ pub fn entity_to_wire(entity: &QuotaEntity) -> v1::QuotaEntity {
     }
 }
 
-/// Reads an entity; an absent one has no part.
+/// Decodes a quota entity.
 pub fn entity_from_wire(entity: &v1::QuotaEntity) -> QuotaEntity {
     let name = |name: &Option<String>| {
         name.as_ref().map(|name| match name.as_str() {
@@ -167,7 +167,7 @@ pub fn entity_from_wire(entity: &v1::QuotaEntity) -> QuotaEntity {
     }
 }
 
-/// Reads a mechanism's number.
+/// Decodes a SCRAM mechanism from its code.
 pub fn mechanism(number: i32) -> Result<ScramMechanism, String> {
     let mechanism = i8::try_from(number).ok().and_then(ScramMechanism::from_code);
     mechanism.ok_or_else(|| format!("{number} is no SCRAM mechanism"))
@@ -195,7 +195,7 @@ pub(crate) fn quota_key(text: &str) -> Result<QuotaKey, String> {
     QuotaKey::from_text(text).ok_or_else(|| format!("{text:?} is no quota"))
 }
 
-/// Every record that rebuilds them.
+/// The records that rebuild the ACLs, credentials and quotas.
 pub(crate) fn access_records(
     acls: &AclSet,
     credentials: OrdMap<(String, ScramMechanism), ScramCredential>,

@@ -1,4 +1,4 @@
-//! What differs between two cluster images: the work list of a broker's reconciler.
+//! The difference between two cluster images, which a broker's reconciler acts on.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,15 +13,15 @@ type Partitions = OrdMap<PartitionIndex, Arc<PartitionRegistration>>;
 /// The difference from one image to a later one.
 #[derive(Clone, Debug, Default)]
 pub struct ImageDelta {
-    /// Topics that the older image has and the newer has not.
+    /// Topics that are only in the older image.
     pub removed_topics: BTreeSet<TopicId>,
-    /// Of each topic that is new or differs: the partitions that it had, and what it is now.
+    /// For each new or changed topic: its old partitions and its new state.
     changed_topics: Vec<(Partitions, Arc<Topic>)>,
-    /// Brokers that are new, gone or differ.
+    /// Brokers that were added, removed or changed.
     pub changed_brokers: BTreeSet<BrokerId>,
     /// Resources whose configuration differs.
     pub changed_configs: BTreeSet<ConfigResource>,
-    /// The lineage, where the newer image has one that the older has not.
+    /// The lineage, if only the newer image has it.
     pub new_lineage: Option<Lineage>,
 }
 
@@ -75,7 +75,7 @@ impl ImageDelta {
             && self.new_lineage.is_none()
     }
 
-    /// Topics with partitions that are new or have other replicas: not those of which only leaders or in-sync replicas differ.
+    /// Topics with a new partition or a changed replica list. Changes of only the leader or the ISR do not count.
     pub fn topics_with_other_replicas(&self) -> impl Iterator<Item = TopicId> {
         let has_other_replicas = |(older, newer): &&(Partitions, Arc<Topic>)| {
             older.diff(&newer.partitions).any(|item| match item {
@@ -87,8 +87,8 @@ impl ImageDelta {
         topics.map(|(_, newer)| newer.id)
     }
 
-    /// Partitions that are new or whose record differs, as they now are, in order. They are found as they are asked for: several
-    /// parts of a broker follow each image, and most need not know which of 100,000 partitions have a new leader.
+    /// The new state of each added or changed partition, in order. It is computed lazily, because several components of
+    /// a broker process each image and most do not need to know which of 100,000 partitions have a new leader.
     pub fn changed_partitions(&self) -> impl Iterator<Item = (TopicPartition, &Arc<PartitionRegistration>)> {
         self.changed_topics.iter().flat_map(|(older, newer)| {
             let changed = older.diff(&newer.partitions);
@@ -98,7 +98,7 @@ impl ImageDelta {
                     new: (&index, partition),
                     ..
                 } => Some((TopicPartition::new(newer.id, index), partition)),
-                // Partitions only go with their topic.
+                // A partition is removed only together with its topic.
                 DiffItem::Remove(..) => None,
             })
         })

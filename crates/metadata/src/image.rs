@@ -1,5 +1,5 @@
-//! The cluster image: an immutable value with structural sharing. A clone is cheap, a reader never
-//! waits, and only [`ClusterImage::apply`] makes a new one.
+//! The cluster image: an immutable value with structural sharing. Cloning is cheap, readers never block, and only
+//! [`ClusterImage::apply`] produces a new image.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ pub struct Endpoint {
 pub struct BrokerRegistration {
     /// The broker's `node.id`.
     pub id: BrokerId,
-    /// Given at this registration; the offset of the entry that registered it.
+    /// The broker epoch, which is the offset of the entry that registered this incarnation.
     pub epoch: BrokerEpoch,
     /// Identity of the registered process.
     pub incarnation: IncarnationId,
@@ -49,7 +49,7 @@ pub struct BrokerRegistration {
     pub log_dirs: Vec<DirectoryId>,
     /// A fenced broker leads nothing, is in no ISR that changes, and is not shown to clients.
     pub fenced: bool,
-    /// The broker moves its leaderships away and will leave.
+    /// Whether the broker is handing over its leaderships in order to shut down.
     pub in_controlled_shutdown: bool,
     /// The binary's version.
     pub version: String,
@@ -61,7 +61,7 @@ impl BrokerRegistration {
         !self.fenced && !self.in_controlled_shutdown
     }
 
-    /// Whether what lies in the directory can be used. So can a replica whose directory nobody has told.
+    /// Whether replicas in `directory` are usable. An unassigned directory counts as online.
     pub fn has_online(&self, directory: DirectoryId) -> bool {
         directory.is_zero() || self.log_dirs.contains(&directory)
     }
@@ -81,13 +81,13 @@ pub struct Topic {
 /// The directory of a topic's replica on its broker.
 pub type TopicDirectory = DirectoryId;
 
-/// Who holds a partition and who leads it.
+/// A partition's replicas, leader and ISR.
 ///
-/// While a reassignment is under way (KIP-455), `replicas` are the [target](Self::target) in its order, and behind it
-/// those that leave. An earlier target's copy that still counts is in `adding` and in `removing`.
+/// During a reassignment (KIP-455), `replicas` lists the [target](Self::target) in order, followed by the replicas
+/// being removed. A replica from an earlier target that is still needed is in both `adding` and `removing`.
 ///
-/// Invariants: `isr` and `elr` are disjoint subsets of `replicas`, and so are `adding` and `removing`, each by itself;
-/// `leader`, where there is one, is in `isr`; `directories` is as long as `replicas`; no list names a broker twice.
+/// Invariants: `isr` and `elr` are disjoint subsets of `replicas`; `adding` and `removing` are each a subset of
+/// `replicas`; `leader`, if any, is in `isr`; `directories` is as long as `replicas`; no list contains a broker twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionRegistration {
     /// In order of preference: the first is the preferred leader.
@@ -98,11 +98,11 @@ pub struct PartitionRegistration {
     pub isr: Vec<BrokerId>,
     /// Eligible leader replicas outside the ISR (KIP-966).
     pub elr: Vec<BrokerId>,
-    /// The leader, where there is one.
+    /// The leader, if there is one.
     pub leader: Option<BrokerId>,
-    /// Counts leaders.
+    /// Incremented when the leader changes.
     pub leader_epoch: LeaderEpoch,
-    /// Counts changes of this record.
+    /// Incremented on every change to this record.
     pub partition_epoch: PartitionEpoch,
     /// Replicas being added by a reassignment.
     pub adding: Vec<BrokerId>,
@@ -116,22 +116,22 @@ impl PartitionRegistration {
         self.replicas.first().copied()
     }
 
-    /// Whether replicas are being exchanged.
+    /// Whether a reassignment is in progress.
     pub fn is_reassigned(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// The replicas that there are to be: all, but for those that a reassignment takes away.
+    /// The target replicas: all replicas except those that a reassignment is removing.
     pub fn target(&self) -> Vec<BrokerId> {
         without(&self.replicas, &self.removing)
     }
 
-    /// The replicas that there were before the reassignment under way, to which a cancelled one goes back.
+    /// The replicas before the ongoing reassignment, which a cancellation restores.
     pub fn original(&self) -> Vec<BrokerId> {
         without(&self.replicas, &self.adding)
     }
 
-    /// How many replicas every acknowledged record can be on, now and after the reassignment under way.
+    /// The number of replicas that can hold every acknowledged record, both now and after the ongoing reassignment.
     pub fn replication_factor(&self) -> usize {
         self.target().len().min(self.original().len())
     }
@@ -143,7 +143,7 @@ impl PartitionRegistration {
         self.directories.get(position).copied()
     }
 
-    /// Says which of the record's invariants does not hold, with the record.
+    /// Checks the record's invariants. The error names the violated invariant and includes the record.
     pub fn check(&self) -> Result<(), String> {
         let inside = |ids: &[BrokerId]| ids.iter().all(|id| self.replicas.contains(id));
         let broken = if [&self.replicas, &self.isr, &self.elr, &self.adding, &self.removing]
@@ -169,7 +169,7 @@ impl PartitionRegistration {
         Err(format!("{broken}: {self:?}"))
     }
 
-    /// Panics, in tests and debug builds, where [`Self::check`] fails.
+    /// Panics in tests and debug builds if [`Self::check`] fails.
     pub fn assert_invariants(&self) {
         debug_assert_eq!(self.check(), Ok(()));
     }
@@ -186,7 +186,7 @@ fn has_duplicates(ids: &[BrokerId]) -> bool {
         .any(|(i, id)| ids.get(..i).is_some_and(|before| before.contains(id)))
 }
 
-/// What a configuration key is set for.
+/// The resource that a configuration key is set on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConfigResource {
     /// One topic.
@@ -199,16 +199,16 @@ pub enum ConfigResource {
     Group(String),
 }
 
-/// Which metadata log this is. Two that were founded under one cluster id have different lineages.
+/// Identifies one metadata log. Two logs that were bootstrapped with the same cluster id have different lineages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lineage {
-    /// Given once, at random, and never changed.
+    /// A random id that never changes.
     pub id: LineageId,
-    /// The offset of the entry that gave it: whoever holds an older part of the log cannot know it.
+    /// The offset of the entry that set the lineage. A node that has only earlier entries cannot know it.
     pub since: Offset,
 }
 
-/// Everything that is known at one offset of the metadata log.
+/// The cluster's metadata at one offset of the metadata log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterImage {
     /// The offset of the last entry in this image; `None` before the first.
@@ -231,9 +231,9 @@ pub struct ClusterImage {
     pub deleted_topics: DeletedTopics,
     /// Registered brokers, fenced ones included.
     pub brokers: OrdMap<BrokerId, Arc<BrokerRegistration>>,
-    /// Topics by identity.
+    /// Topics by id.
     pub topics: OrdMap<TopicId, Arc<Topic>>,
-    /// Identities by name.
+    /// Topic ids by name.
     pub topic_ids: OrdMap<TopicName, TopicId>,
     /// Partitions that name a broker as a replica, by broker: what a change of that broker touches.
     pub partitions_by_broker: OrdMap<BrokerId, OrdSet<TopicPartition>>,

@@ -1,4 +1,4 @@
-//! The one function that changes a cluster image.
+//! Applies metadata log entries to a cluster image.
 
 use std::sync::Arc;
 
@@ -19,8 +19,7 @@ use crate::{
     records::{self, METADATA_FORMAT_VERSION},
 };
 
-/// An entry that this version cannot fold into an image. The node must stop: going on would let its
-/// image differ from the others'.
+/// An entry that this version cannot apply. The node must stop, or its image would diverge from those of other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
     /// Written by a newer version.
@@ -28,23 +27,23 @@ pub enum ApplyError {
         "metadata entry at offset {offset} has format version {found}; this binary reads up to {supported}"
     )]
     FormatVersion {
-        /// Where.
+        /// The entry's offset.
         offset: Offset,
         /// The entry's version.
         found: u32,
         /// The newest version that is understood.
         supported: u32,
     },
-    /// A record of an unknown kind, or with a field that is no id. [`ClusterImage::speculate`] says so of one
-    /// that contradicts the image too.
+    /// A record has an unknown type or a malformed id. [`ClusterImage::speculate`] also returns this for a record that
+    /// contradicts the image.
     #[error("metadata entry at offset {offset} is damaged: {what}")]
     Damaged {
-        /// Where.
+        /// The entry's offset.
         offset: Offset,
         /// What is wrong, with the value.
         what: String,
     },
-    /// The cluster has agreed on what a newer version writes, and this one would misread (`protocol::features`).
+    /// The cluster has finalized a feature level that this binary does not support (`protocol::features`).
     #[error(
         "this cluster is at {feature} {level}, and this binary knows it up to {known}: start this node with the version \
          of Ottla that the other nodes run"
@@ -54,26 +53,26 @@ pub enum ApplyError {
         feature: String,
         /// The level that is finalized.
         level: i32,
-        /// The highest one that this binary knows; 0 where it does not know the feature.
+        /// The highest level that this binary supports, or 0 if it does not know the feature.
         known: i16,
     },
 }
 
-/// An entry folded into an image.
+/// The result of applying an entry to an image.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Folded {
     /// The image after the entry.
     pub image: ClusterImage,
-    /// Why records of the entry have no effect: each contradicts the image, and is named here.
+    /// One message for each record that was skipped because it contradicts the image.
     pub contradictions: Vec<String>,
 }
 
-/// Why a record is not folded, with the value.
+/// Why a record could not be applied.
 #[derive(Debug)]
 enum Misfit {
-    /// It cannot be read, so nobody knows what it would change.
+    /// The record cannot be decoded, so its effect is unknown.
     Unreadable(Unreadable),
-    /// It changes what is not there, or makes what is there already.
+    /// The record changes something that does not exist, or creates something that already exists.
     Contradiction(String),
 }
 
@@ -83,12 +82,12 @@ impl From<String> for Misfit {
     }
 }
 
-/// Why records stop the node that reads them.
+/// A decoding failure, which stops the node.
 #[derive(Debug)]
 pub(crate) enum Unreadable {
-    /// What is wrong, with the value. Where it stands is for the reader to say.
+    /// Describes the invalid value. The caller adds the record's position.
     Damaged(String),
-    /// A newer version wrote it: wherever it stands, the way out is the same.
+    /// A newer version wrote the record. The remedy does not depend on its position.
     Newer(ApplyError),
 }
 
@@ -112,16 +111,16 @@ type Fold = Result<(), Misfit>;
 pub(crate) enum Source {
     /// The log's entry at this offset.
     Entry(Offset),
-    /// A snapshot, which says of what it holds since when it is so.
+    /// A snapshot, whose records carry the offsets at which they originally took effect.
     Snapshot,
 }
 
 impl ClusterImage {
-    /// Folds the entry at `offset`, written in controller epoch `epoch`, into the image. `None` stands
-    /// for Raft's own entries, which only move the offset.
+    /// Applies the entry at `offset`, written in controller epoch `epoch`. `None` stands for Raft's own entries, which
+    /// only advance the offset.
     ///
-    /// Deterministic and total: the same image and entry give the same result on every node. [`Self::fold`]
-    /// tells which records were skipped.
+    /// The function is deterministic and total: the same image and entry give the same result on every node.
+    /// [`Self::fold`] also reports which records were skipped.
     pub fn apply(
         &self,
         offset: Offset,
@@ -131,14 +130,14 @@ impl ClusterImage {
         self.fold(offset, epoch, entry).map(|folded| folded.image)
     }
 
-    /// [`Self::apply`], with what it skipped.
+    /// Like [`Self::apply`], but also returns the skipped records.
     ///
-    /// Two things have no effect but to move the offset:
-    /// - An entry of another claim than the image's, or one that does not directly follow the claim's last
-    ///   entry: what came between was never in the log, and this was decided on it.
-    /// - A record that contradicts the image. No controller decides one, but a log can hold them: commit b4c8e7f
-    ///   went on deciding on what had been refused. They are skipped one by one, in a metadata transaction
-    ///   as in an entry, because a transaction is only the frame of a decision that is too large for one.
+    /// Two things only advance the offset:
+    /// - An entry whose claim is not the image's, or that does not directly follow the claim's last entry. It was based
+    ///   on earlier entries that never reached the log.
+    /// - A record that contradicts the image. Controllers do not produce such records, but a log can contain them,
+    ///   because commit b4c8e7f kept building on rejected entries. They are skipped individually, even inside a
+    ///   metadata transaction, because a transaction only frames a change that is too large for one entry.
     pub fn fold(
         &self,
         offset: Offset,
@@ -148,7 +147,7 @@ impl ClusterImage {
         self.clone().into_folded(offset, epoch, entry)
     }
 
-    /// [`Self::fold`] for who needs the older image no more: what no other image shares is changed in place, and not copied.
+    /// Like [`Self::fold`], but consumes the image, so that unshared parts are modified in place instead of copied.
     pub fn into_folded(
         self,
         offset: Offset,
@@ -190,8 +189,8 @@ impl ClusterImage {
         Ok(folded)
     }
 
-    /// Whether an entry of the image's claim with this number is the claim's next one. Entries without a
-    /// number follow until the first one that has one.
+    /// Whether `sequence` is the next sequence number of the image's claim. Unnumbered entries are accepted until the
+    /// first numbered one.
     fn is_followed_by(&self, sequence: u64) -> bool {
         match (self.claim_sequence, sequence) {
             (0, 0) => true,
@@ -199,9 +198,9 @@ impl ClusterImage {
         }
     }
 
-    /// The image as it will be once `records`, decided under its own claim, are applied; offset and
-    /// epoch stay. For the active controller, which decides on what is in flight and puts many
-    /// decisions into one entry. Records that come back as an error must not be proposed.
+    /// The speculative image after `records` are applied under the current claim. The offset and epoch do not change.
+    /// The active controller uses it to build on uncommitted records and to batch many changes into one entry. Records
+    /// that cause an error must not be proposed.
     pub fn speculate(&self, records: &[MetadataRecord]) -> Result<Self, ApplyError> {
         let offset = self.offset.map_or(Offset::ZERO, Offset::next);
         let mut next = self.clone();
@@ -210,7 +209,7 @@ impl ClusterImage {
         Ok(next)
     }
 
-    /// Folds records of which none may contradict the image.
+    /// Applies records, and fails if any contradicts the image.
     pub(crate) fn fold_strictly(
         &mut self,
         records: &[MetadataRecord],
@@ -222,7 +221,7 @@ impl ClusterImage {
         first.map_or(Ok(()), |what| Err(Unreadable::Damaged(what)))
     }
 
-    /// Folds what can be folded; what contradicts the image is named in `contradictions`.
+    /// Applies records, skipping those that contradict the image and reporting them in `contradictions`.
     fn fold_all(
         &mut self,
         records: &[MetadataRecord],
@@ -239,7 +238,8 @@ impl ClusterImage {
         Ok(())
     }
 
-    /// Inside a transaction records wait in `pending`, so that an image only ever shows whole ones.
+    /// Applies a record, or buffers it in `pending` during a transaction, so that an image shows only complete
+    /// transactions.
     fn fold_or_buffer(
         &mut self,
         record: &MetadataRecord,
@@ -254,7 +254,7 @@ impl ClusterImage {
         match (kind, self.pending.take()) {
             (Record::BeginTransaction(_), None) => self.pending = Some(Vec::new()),
             (Record::BeginTransaction(_), Some(unfinished)) => {
-                // The end of the one before never reached the log, so it can never be whole.
+                // The previous transaction's end marker never reached the log, so it can never complete.
                 self.pending = Some(Vec::new());
                 return contradiction(format!(
                     "a transaction begins before another one ended, whose {} records are dropped",
@@ -316,7 +316,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    /// The registration of exactly this incarnation, to be changed.
+    /// The mutable registration of the broker with exactly this epoch.
     fn broker_mut(&mut self, id: i32, epoch: i64) -> Result<&mut BrokerRegistration, Misfit> {
         let id = records::broker_id(id)?;
         let Some(broker) = self.brokers.get_mut(&id) else {
@@ -482,7 +482,7 @@ impl ClusterImage {
         let known = features::SUPPORTED.iter().find(|known| known.name == name);
         let known = known.map_or(0, |known| known.max);
         if *level > i32::from(known) {
-            // What follows may be written as only that level has it.
+            // Later entries may use formats that require this level.
             return Err(Misfit::Unreadable(Unreadable::Newer(ApplyError::FeatureLevel {
                 feature: name.clone(),
                 level: *level,
@@ -561,7 +561,7 @@ impl ClusterImage {
 }
 
 impl Misfit {
-    /// Names the partition that it is about.
+    /// Adds the partition to the error message.
     fn of(self, tp: TopicPartition) -> Self {
         match self {
             Self::Unreadable(Unreadable::Damaged(what)) => format!("{tp}: {what}").into(),
@@ -571,7 +571,7 @@ impl Misfit {
     }
 }
 
-/// Refuses an entry that this version cannot read. Zero is what a message without a version decodes to.
+/// Rejects an entry that this version cannot read. A message without a version decodes to version 0.
 pub(crate) fn check_version(offset: Offset, entry: &MetadataEntry) -> Result<(), ApplyError> {
     match entry.format_version {
         1..=METADATA_FORMAT_VERSION => Ok(()),
@@ -587,7 +587,8 @@ pub(crate) fn check_version(offset: Offset, entry: &MetadataEntry) -> Result<(),
     }
 }
 
-/// The partition after one change: partition epoch + 1, leader epoch + 1 exactly where it says so.
+/// The partition after one change. The partition epoch is always incremented, the leader epoch only if the record says
+/// so.
 fn changed_partition(
     old: &PartitionRegistration,
     change: &PartitionChangeRecord,
@@ -626,7 +627,7 @@ fn changed_partition(
     Ok(new)
 }
 
-/// Brokers to the partitions that name them as replicas; a broker without any is not in it.
+/// Maps each broker to the partitions that it has replicas of. Brokers without replicas have no entry.
 type PartitionsByBroker = OrdMap<BrokerId, OrdSet<TopicPartition>>;
 
 fn index_replicas(index: &mut PartitionsByBroker, tp: TopicPartition, replicas: &[BrokerId]) {

@@ -1,5 +1,5 @@
-//! How many partitions there are, and how many lack a leader or their preferred one. The controller's loop asks for it every
-//! second, so it is kept up with each partition's record: counting a million partitions would hold up its decisions.
+//! Counts of all partitions, offline partitions and partitions not led by their preferred leader. The controller reads
+//! them every second, so they are maintained incrementally: counting a million partitions would stall its event loop.
 
 use crate::PartitionRegistration;
 
@@ -30,7 +30,7 @@ impl LeaderCounts {
         self.not_preferred += one.not_preferred;
     }
 
-    /// Takes back what [`Self::add`] counted for the same record.
+    /// Reverses [`Self::add`] for the same record.
     pub(crate) fn remove(&mut self, partition: &PartitionRegistration) {
         let one = Self::of(partition);
         self.partitions = self.partitions.saturating_sub(one.partitions);

@@ -1,13 +1,13 @@
-//! What the cluster knows about itself.
+//! The cluster's metadata.
 //!
-//! **Owns** the [`ClusterImage`] (brokers, topics, partitions, configs, producer ids, features), the
-//! one function that changes it ([`ClusterImage::apply`]), the form of the log's records
-//! ([`records`], and [`access`] for ACLs, credentials and quotas), snapshots, the differences between two images ([`delta`]), and the table of
-//! configuration keys ([`configs`]).
+//! This crate contains the [`ClusterImage`] (brokers, topics, partitions, configs, producer ids, features), the
+//! function that changes it ([`ClusterImage::apply`]), the encoding of log records ([`records`], and [`access`] for
+//! ACLs, credentials and quotas), snapshots, differences between images ([`delta`]) and the configuration keys
+//! ([`configs`]).
 //!
-//! **Never** decides anything (that is the controller's), does I/O or reads a clock. Controllers,
-//! brokers and restarts run the same [`ClusterImage::apply`] over the same entries and therefore hold
-//! the same image at the same offset.
+//! It makes no decisions (the controller does), does no I/O and reads no clock. Controllers and brokers run the same
+//! [`ClusterImage::apply`] over the same entries, also after a restart, and therefore have the same image at the same
+//! offset.
 
 pub mod access;
 mod assignment_origin;

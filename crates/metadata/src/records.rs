@@ -1,5 +1,5 @@
-//! Metadata records as they are written, and the image's types as records and back. The only place
-//! that knows the sentinels of the log's format (−1 for no leader, empty for no rack).
+//! Converts between metadata records and the image's types. Only this module knows the log format's sentinel values (−1
+//! for no leader, empty for no rack).
 
 use protocol::{
     BrokerEpoch, BrokerId, ClaimId, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, LineageId, Offset,
@@ -18,7 +18,7 @@ use crate::{
 /// The version of [`MetadataEntry`] that this binary writes, and the newest it reads.
 pub const METADATA_FORMAT_VERSION: u32 = 1;
 
-/// An entry of `records`, decided under `claim`.
+/// An entry with `records`, written under `claim`.
 pub fn entry(claim: ClaimId, records: Vec<MetadataRecord>) -> MetadataEntry {
     MetadataEntry {
         format_version: METADATA_FORMAT_VERSION,
@@ -52,7 +52,7 @@ pub fn cluster_record(cluster_id: &ClusterId, lineage: Option<LineageId>) -> Met
     }))
 }
 
-/// The lineage that a record gives, where it gives one.
+/// The lineage that a record sets, if any.
 pub(crate) fn lineage_from_record(record: &ClusterRecord, source: Source) -> Result<Option<Lineage>, String> {
     if record.lineage_id.is_empty() {
         return Ok(None);
@@ -66,17 +66,17 @@ pub(crate) fn lineage_from_record(record: &ClusterRecord, source: Source) -> Res
     Ok(Some(Lineage { id, since }))
 }
 
-/// Brokers as they stand in a record.
+/// Encodes broker ids for a record.
 pub fn broker_ids(ids: &[BrokerId]) -> BrokerIds {
     BrokerIds { ids: raw_ids(ids) }
 }
 
-/// A leader as it stands in a record: −1 where there is none.
+/// Encodes a leader for a record, with −1 for no leader.
 pub fn leader_to_record(leader: Option<BrokerId>) -> i32 {
     leader.map_or(-1, BrokerId::get)
 }
 
-/// A resource as it stands in a [`ConfigRecord`].
+/// Encodes a resource for a [`ConfigRecord`].
 pub fn resource_to_record(resource: &ConfigResource) -> (ConfigResourceType, String) {
     match resource {
         ConfigResource::Topic(name) => (ConfigResourceType::Topic, name.to_string()),
@@ -86,7 +86,7 @@ pub fn resource_to_record(resource: &ConfigResource) -> (ConfigResourceType, Str
     }
 }
 
-/// Reads a resource from its record form. The error is a sentence that names the value.
+/// Decodes a resource. The error message names the invalid value.
 pub fn resource_from_record(resource_type: i32, name: &str) -> Result<ConfigResource, String> {
     match ConfigResourceType::try_from(resource_type) {
         Ok(ConfigResourceType::Topic) => TopicName::new(name)
@@ -105,7 +105,7 @@ pub fn resource_from_record(resource_type: i32, name: &str) -> Result<ConfigReso
     }
 }
 
-/// A key of a resource set (`Some`) or removed (`None`).
+/// The record that sets (`Some`) or removes (`None`) a resource's key.
 pub fn config_record(resource: &ConfigResource, key: &str, value: Option<&str>) -> MetadataRecord {
     let (resource_type, resource_name) = resource_to_record(resource);
     record(Record::Config(ConfigRecord {
@@ -124,7 +124,7 @@ pub fn topic_record(id: TopicId, name: &TopicName) -> MetadataRecord {
     }))
 }
 
-/// The record that creates a partition as it is here, epochs included.
+/// The record that creates a partition in the given state, including its epochs.
 pub fn partition_record(tp: TopicPartition, partition: &PartitionRegistration) -> MetadataRecord {
     record(Record::Partition(PartitionRecord {
         topic_id: tp.topic_id.to_vec().into(),
@@ -146,7 +146,7 @@ pub fn partition_record(tp: TopicPartition, partition: &PartitionRegistration) -
     }))
 }
 
-/// The records that register a broker in the state it has here.
+/// The records that register a broker in the given state.
 pub(crate) fn broker_records(broker: &BrokerRegistration) -> Vec<MetadataRecord> {
     let mut records = vec![register_broker_record(broker)];
     if !broker.fenced || broker.in_controlled_shutdown {
@@ -155,7 +155,7 @@ pub(crate) fn broker_records(broker: &BrokerRegistration) -> Vec<MetadataRecord>
             broker_epoch: broker.epoch.get(),
             fenced: Some(broker.fenced),
             in_controlled_shutdown: Some(broker.in_controlled_shutdown),
-            // The registration's record has those that are online.
+            // The registration record already lists the online directories.
             log_dirs: None,
         })));
     }
@@ -182,7 +182,7 @@ pub fn register_broker_record(broker: &BrokerRegistration) -> MetadataRecord {
     }))
 }
 
-/// Reads a registration. The error is a sentence that names the value.
+/// Decodes a registration. The error message names the invalid value.
 pub fn broker_from_record(record: &RegisterBrokerRecord) -> Result<BrokerRegistration, String> {
     Ok(BrokerRegistration {
         id: broker_id(record.broker_id)?,

@@ -1,5 +1,5 @@
-//! How much brokers and log directories hold. Placement asks for it with every new topic, so it is kept up with each
-//! partition's record and never counted anew.
+//! Replica counts per broker and log directory. Placement needs them for every new topic, so they are maintained
+//! incrementally.
 
 use imbl::OrdMap;
 use protocol::{BrokerId, DirectoryId};
@@ -15,12 +15,12 @@ pub struct ReplicaCounts {
 }
 
 impl ReplicaCounts {
-    /// Partitions whose preferred leader the broker is.
+    /// The number of partitions whose preferred leader is `broker`.
     pub fn preferred_leader_of(&self, broker: BrokerId) -> usize {
         self.preferred.get(&broker).copied().unwrap_or(0)
     }
 
-    /// Replicas that lie in the directory.
+    /// The number of replicas in `directory`.
     pub fn in_directory(&self, directory: DirectoryId) -> usize {
         self.directories.get(&directory).copied().unwrap_or(0)
     }
@@ -34,7 +34,7 @@ impl ReplicaCounts {
         }
     }
 
-    /// Takes back what [`Self::add`] counted for the same record.
+    /// Reverses [`Self::add`] for the same record.
     pub(crate) fn remove(&mut self, partition: &PartitionRegistration) {
         if let Some(preferred) = partition.preferred_leader() {
             one_less(&mut self.preferred, preferred);
@@ -45,7 +45,7 @@ impl ReplicaCounts {
     }
 }
 
-/// Equal images have equal counts: what holds nothing has no entry.
+/// Decrements a count and removes it at zero, so that equal images have equal counts.
 fn one_less<K: Ord + Copy>(counts: &mut OrdMap<K, usize>, key: K) {
     match counts.get_mut(&key) {
         Some(count) if *count > 1 => *count -= 1,

@@ -1,4 +1,4 @@
-//! A cluster image as a header and the entries that rebuild it: what snapshot files and streams carry.
+//! Encodes a cluster image as a header and the entries that rebuild it, for snapshot files and streams.
 
 use prost::Message;
 use protocol::{
@@ -34,7 +34,7 @@ pub enum SnapshotError {
         /// The newest version that is understood.
         supported: u32,
     },
-    /// The header has a field that is no id.
+    /// The header contains a malformed id.
     #[error("metadata snapshot is damaged: {0}")]
     Damaged(String),
     /// One of its entries cannot be applied.
@@ -66,7 +66,7 @@ pub fn snapshot_entries(
     (header, entries)
 }
 
-/// The image as a stream of chunks, made as they are sent.
+/// The image as a lazily generated stream of chunks.
 pub fn snapshot_chunks(image: &ClusterImage) -> impl Iterator<Item = SnapshotChunk> + use<> {
     let (header, entries) = snapshot_entries(image);
     let first = SnapshotChunk {
@@ -84,7 +84,7 @@ pub fn snapshot_chunks(image: &ClusterImage) -> impl Iterator<Item = SnapshotChu
     [first].into_iter().chain(entries).chain([last])
 }
 
-/// Cuts a sequence of records into entries.
+/// Splits a sequence of records into entries.
 struct Entries<I: Iterator> {
     claim: ClaimId,
     records: std::iter::Peekable<I>,
@@ -106,7 +106,7 @@ impl<I: Iterator<Item = MetadataRecord>> Iterator for Entries<I> {
     }
 }
 
-/// Every record that rebuilds the image, in an order in which each finds what it refers to.
+/// The records that rebuild the image, in dependency order.
 fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
     let lineage = image.lineage;
     let cluster = image.cluster_id.as_ref().map(ClusterId::to_string);
@@ -182,7 +182,7 @@ pub struct SnapshotReader {
 }
 
 impl SnapshotReader {
-    /// Begins with the snapshot's header.
+    /// Starts reading a snapshot from its header.
     pub fn new(header: &SnapshotHeader) -> Result<Self, SnapshotError> {
         if header.format_version > SNAPSHOT_FORMAT_VERSION {
             return Err(SnapshotError::FormatVersion {
@@ -219,7 +219,7 @@ impl SnapshotReader {
         })
     }
 
-    /// Takes the next entry.
+    /// Applies the next entry.
     pub fn entry(&mut self, entry: &MetadataEntry) -> Result<(), SnapshotError> {
         image_apply::check_version(self.last_offset.unwrap_or_default(), entry)?;
         self.image
@@ -230,7 +230,7 @@ impl SnapshotReader {
             })
     }
 
-    /// The finished image. Whether every entry has come is known to the file's or stream's framing.
+    /// Returns the image. The caller must check from the file's or stream's framing that all entries have arrived.
     pub fn finish(self) -> ClusterImage {
         ClusterImage {
             offset: self.last_offset,

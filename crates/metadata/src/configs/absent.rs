@@ -1,10 +1,10 @@
-//! Keys that Kafka has and Ottla does not: a node that is given one starts, and says that it has no
-//! effect. Everything about ZooKeeper, KRaft's own transport, quotas and tiered storage is here until it is built.
+//! Kafka keys that Ottla does not implement, such as those for ZooKeeper, KRaft's transport, some quota settings and
+//! tiered storage. A node that is given one starts and warns that the key has no effect.
 
 use super::{listener_keys, taken_table::taken_def};
 
-/// Node keys of Kafka 4.x, and those of 3.x that 4.0 dropped, without a meaning here, in the order of their
-/// names. Those of [`TAKEN_CONFIGS`](super::TAKEN_CONFIGS) come on top.
+/// Node keys of Kafka 4.x, and 3.x keys removed in 4.0, that have no meaning in Ottla, sorted by name. The keys in
+/// [`TAKEN_CONFIGS`](super::TAKEN_CONFIGS) are not repeated here.
 pub static KNOWN_BUT_ABSENT: &[&str] = &[
     "alter.config.policy.class.name",
     "alter.log.dirs.replication.quota.window.num",
@@ -234,7 +234,7 @@ pub static KNOWN_BUT_ABSENT: &[&str] = &[
     "unstable.feature.versions.enable",
 ];
 
-/// How keys begin whose rest is a plugin's or ZooKeeper's.
+/// Prefixes of keys that belong to a plugin or to ZooKeeper.
 pub static PREFIXES: &[&str] = &["password.encoder.", "rlmm.config.", "rsm.config.", "zookeeper."];
 
 /// Whether Kafka has this node key and Ottla does not: worth a warning, not an error.

@@ -1,4 +1,4 @@
-//! When the active controller moves replicas by itself, and which brokers an operator wants empty.
+//! The balancer's settings, and the marker for drained brokers.
 
 use std::time::Duration;
 
@@ -7,21 +7,21 @@ use protocol::{BrokerId, grpc::v1::MetadataRecord};
 use super::resolve::{NodeDefaults, node_setting};
 use crate::{ClusterImage, ConfigResource, records};
 
-/// Marks a broker that is to hold no replicas. No setting: the controller writes it when a broker is drained, and it
-/// outlives the broker's registrations.
+/// Marks a broker as drained. It is not a user setting: the controller writes it, and it outlives the broker's
+/// registrations.
 const DRAINED: &str = "ottla.drained";
 
-/// What the balancer goes by.
+/// The balancer's settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BalancerSettings {
-    /// `ottla.replica.recovery.delay.ms`; `None`: replicas of a broker that is away wait for it.
+    /// `ottla.replica.recovery.delay.ms`; `None` disables automatic rebuilding.
     pub recovery_delay: Option<Duration>,
     /// `ottla.balance.enable`.
     pub even_out: bool,
 }
 
 impl BalancerSettings {
-    /// What holds for the controller with these defaults, at this image.
+    /// Resolves the settings from `image` and the controller's static configuration.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         let delay: i64 = node_setting(image, node, "ottla.replica.recovery.delay.ms");
         Self {
@@ -31,18 +31,18 @@ impl BalancerSettings {
     }
 }
 
-/// Whether the broker is to hold no replicas.
+/// Whether the broker is marked as drained.
 pub fn is_drained(image: &ClusterImage, broker: BrokerId) -> bool {
     image.config(&ConfigResource::Broker(broker), DRAINED).is_some()
 }
 
-/// The record that marks a broker as drained, or takes the mark away.
+/// The record that sets or clears a broker's drained marker.
 pub fn drained_record(broker: BrokerId, drained: Option<()>) -> MetadataRecord {
     let value = drained.map(|()| "true");
     records::config_record(&ConfigResource::Broker(broker), DRAINED, value)
 }
 
-/// Whether a key that is set for a broker is no setting of anybody's: whoever replaces all settings leaves it alone.
+/// Whether a broker key is an internal marker, which a request that replaces all settings must preserve.
 pub fn is_own_mark(key: &str) -> bool {
     key == DRAINED
 }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::ClusterImage;
 
-/// What a cleaner thread must have more of than this, of `log.cleaner.dedupe.buffer.size`.
+/// Each cleaner thread needs more than this share of `log.cleaner.dedupe.buffer.size`.
 const DEDUPE_BYTES_PER_THREAD: u64 = 1 << 20;
 
 /// `log.cleaner.*`: what compaction may use on one node.
@@ -31,7 +31,7 @@ pub struct CleanerSettings {
 }
 
 impl CleanerSettings {
-    /// What holds on the node, at this image.
+    /// Resolves the node's settings at `image`.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         Self {
             enabled: node_setting(image, node, "log.cleaner.enable"),
@@ -44,8 +44,8 @@ impl CleanerSettings {
         }
     }
 
-    /// Whether the settings go together. Each thread needs memory for a map of keys, or a log of many keys
-    /// would be read again and again: more than 1 MiB, by Kafka's rule.
+    /// Checks that the settings are consistent. As in Kafka, each thread needs more than 1 MiB for its offset map;
+    /// otherwise a log with many keys would take too many passes.
     pub fn check(&self) -> Result<(), ConfigError> {
         let share = self.dedupe_buffer_bytes / self.threads.max(1) as u64;
         if share > DEDUPE_BYTES_PER_THREAD {

@@ -1,4 +1,4 @@
-//! How many client connections a broker takes, and how fast.
+//! Limits on the number and creation rate of client connections.
 
 use security::quota::connection_rate;
 
@@ -20,25 +20,25 @@ const UNLIMITED: u32 = i32::MAX as u32;
 /// `max.connections`, `max.connections.per.ip` and `max.connection.creation.rate`, which may change while the broker runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionCounts {
-    /// At a time, over all client listeners.
+    /// Concurrent connections across all client listeners.
     pub total: usize,
-    /// At a time, from one address.
+    /// Concurrent connections from one IP address.
     pub per_address: usize,
-    /// New ones a second, over all client listeners.
+    /// New connections per second across all client listeners.
     pub creation_rate: u32,
 }
 
-/// What holds for one listener besides, by its own keys.
+/// Additional limits for one listener, from its own keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ListenerCounts {
-    /// At a time.
+    /// Concurrent connections.
     pub total: Option<usize>,
-    /// New ones a second.
+    /// New connections per second.
     pub creation_rate: Option<u32>,
 }
 
 impl ListenerCounts {
-    /// What the node's file says of the listener.
+    /// Resolves the listener's limits from the node's static configuration.
     pub fn resolve(node: &NodeDefaults, listener: &str) -> Self {
         let own = |key: &str| {
             let value = node.value(&format!("{}{key}", listener_prefix(listener)))?;
@@ -52,7 +52,7 @@ impl ListenerCounts {
 }
 
 impl ConnectionCounts {
-    /// What holds on the node at this image.
+    /// Resolves the node's limits at `image`.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         Self {
             total: limit(image, node, "max.connections") as usize,

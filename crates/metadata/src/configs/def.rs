@@ -1,6 +1,6 @@
-//! What is known of one configuration key, and whether a value fits it.
+//! Definitions of configuration keys, and validation of their values.
 
-/// What stands where a secret would.
+/// The placeholder that is shown instead of a secret.
 pub const HIDDEN: &str = "[hidden]";
 
 /// Kafka's type of a key; the discriminants are those of DescribeConfigs.
@@ -8,68 +8,67 @@ pub const HIDDEN: &str = "[hidden]";
 pub enum ConfigKind {
     /// `true` or `false`.
     Boolean = 1,
-    /// Any text.
+    /// A string.
     String = 2,
     /// A 32-bit number.
     Int = 3,
     /// A 64-bit number.
     Long = 5,
-    /// A number with a fraction.
+    /// A floating-point number.
     Double = 6,
-    /// Texts separated by commas.
+    /// A comma-separated list.
     List = 7,
-    /// A text that is shown nowhere.
+    /// A string that is never displayed.
     Password = 9,
 }
 
-/// Which values of its kind a key takes.
+/// The values that a key accepts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Valid {
-    /// All of them.
+    /// Any value of the key's type.
     Any,
-    /// Any text but the empty one.
+    /// Any non-empty value.
     NonEmpty,
-    /// Numbers from this one.
+    /// Numbers at or above this minimum.
     AtLeast(i64),
-    /// Numbers from the first to the second, both included.
+    /// Numbers in this inclusive range.
     Between(i64, i64),
     /// Fractions from 0 to 1.
     Ratio,
-    /// −1, which leaves it to the codec, or a number from the first to the second, both included.
+    /// −1, which selects a default, or a number in this inclusive range.
     DefaultOr(i64, i64),
-    /// One of these texts; for a list, any selection of them without repetition, but not none.
+    /// One of these strings. For a list, a non-empty selection without duplicates.
     OneOf(&'static [&'static str]),
-    /// For a list: any selection of these texts without repetition, or none.
+    /// For a list, any selection of these strings without duplicates, including the empty one.
     AnyOf(&'static [&'static str]),
-    /// These texts alone: they ask for nothing, and the rest for what Ottla does not have, as the sentence says.
+    /// Only these values, which leave an unsupported feature off. The second field explains why others are rejected.
     Only(&'static [&'static str], &'static str),
     /// Replicas as `partition:broker`, or `*` for all.
     Replicas,
-    /// One of these texts, in upper case, lower case or both.
+    /// One of these strings, case-insensitive.
     OneOfAnyCase(&'static [&'static str]),
 }
 
-/// When a changed value takes effect, in Kafka's words.
+/// When a changed value takes effect, in Kafka's terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpdateMode {
     /// At the next start: the value comes from the node's file, environment or command line.
     ReadOnly,
-    /// At once, for one broker or for all.
+    /// Immediately, for one broker or for all.
     PerBroker,
-    /// As Kafka's tools expect, a change is taken and shown while the node runs, for one broker or for all;
-    /// nothing follows from it.
+    /// Never. A runtime change for one broker or for all is accepted and displayed, because Kafka's tools expect that.
     Taken,
-    /// At once, only for all brokers together.
+    /// Immediately, and only for all brokers together.
     ClusterWide,
 }
 
-/// A node's key that gives a topic's key its default.
+/// A node key that provides a topic key's default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Synonym {
     /// The node's key.
     pub key: &'static str,
-    /// How many of the topic key's units one of the node key's units is: `log.retention.hours` counts
-    /// 3,600,000 for `retention.ms`. Negative values mean "no limit" and are not multiplied.
+    /// The factor from the node key's unit to the topic key's, such as 3,600,000 from `log.retention.hours` to
+    /// `retention.ms`. Negative values mean "no limit" and are not multiplied.
     pub scale: i64,
 }
 
@@ -100,20 +99,19 @@ pub struct ConfigDef {
     pub name: &'static str,
     /// The type of its values.
     pub kind: ConfigKind,
-    /// The built-in default as text; `None` where there is none or it depends on something else,
-    /// which `doc` then says.
+    /// The built-in default. `None` if there is none, or if it depends on something else that `doc` explains.
     pub default: Option<&'static str>,
-    /// When a change takes effect; topic keys always do at once and say `ClusterWide`.
+    /// When a change takes effect. Topic keys always use `ClusterWide`.
     pub update: UpdateMode,
-    /// For a topic's key: node keys that give its default, the first one that is set counting.
+    /// For a topic key, the node keys that provide its default. The first one that is set applies.
     pub synonyms: &'static [Synonym],
-    /// Which values are taken.
+    /// The accepted values.
     pub valid: Valid,
     /// One or two sentences for users.
     pub doc: &'static str,
 }
 
-/// Why a key or value is refused. On Kafka's wire: `INVALID_CONFIG`.
+/// Why a key or value was rejected. Kafka clients receive `INVALID_CONFIG`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// No such key.
@@ -123,23 +121,23 @@ pub enum ConfigError {
         key: String,
         /// Where it was to be set: "a topic", "a broker", "a node".
         scope: &'static str,
-        /// The known key that looks most like it.
+        /// The most similar known key.
         nearest: Option<String>,
     },
-    /// The key is Kafka's, and there is nothing here that it would change.
+    /// The key exists in Kafka but has no equivalent in Ottla.
     #[error("configuration {key} is Apache Kafka's, and Ottla has nothing that it would change")]
     NothingToChange {
         /// The key.
         key: String,
     },
-    /// The value does not fit the key.
+    /// The value is invalid for the key.
     #[error("invalid value {value:?} for configuration {key}: {why}")]
     InvalidValue {
         /// The key.
         key: String,
         /// The value.
         value: String,
-        /// What would fit.
+        /// The constraint that the value violates.
         why: String,
     },
     /// The key cannot be changed while the node runs.
@@ -154,13 +152,13 @@ pub enum ConfigError {
         /// The key.
         key: String,
     },
-    /// A required key is not there.
+    /// A required key is missing.
     #[error("required configuration {key} is missing")]
     Missing {
         /// The key.
         key: String,
     },
-    /// Two keys that do not go together.
+    /// Two keys conflict.
     #[error("{0}")]
     Conflict(String),
 }
@@ -170,7 +168,7 @@ fn suggestion(nearest: Option<&str>) -> String {
 }
 
 impl ConfigDef {
-    /// Whether `value` fits this key.
+    /// Validates `value` for this key.
     pub fn check(&self, value: &str) -> Result<(), ConfigError> {
         let value_trimmed = value.trim();
         let result = match self.kind {

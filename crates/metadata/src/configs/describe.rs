@@ -1,4 +1,4 @@
-//! What holds for a resource and why: the content of DescribeConfigs.
+//! A resource's effective configuration and the source of each value, as DescribeConfigs returns them.
 
 use super::{
     GROUP_CONFIGS, NODE_CONFIGS, TAKEN_CONFIGS, TOPIC_CONFIGS,
@@ -13,17 +13,17 @@ use crate::{ClusterImage, ConfigResource};
 pub struct DescribedConfig {
     /// The key.
     pub name: &'static str,
-    /// The value that counts; `None` where there is none.
+    /// The effective value, if any.
     pub value: Option<String>,
-    /// Where it was found.
+    /// The source of the effective value.
     pub source: ConfigSource,
-    /// Whether nobody set it.
+    /// Whether the key is not set anywhere.
     pub is_default: bool,
-    /// Every place where the key has a value, the one that counts first.
+    /// All values of the key, in order of precedence.
     pub synonyms: Vec<ConfigSynonym>,
     /// The key's type.
     pub kind: ConfigKind,
-    /// What it is for.
+    /// The key's description.
     pub doc: &'static str,
     /// Whether the value must not be shown.
     pub sensitive: bool,
@@ -31,20 +31,20 @@ pub struct DescribedConfig {
     pub read_only: bool,
 }
 
-/// One place where a key has a value.
+/// A key's value from one source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigSynonym {
-    /// The key as it is called there.
+    /// The key's name in that source.
     pub name: &'static str,
     /// The value, in the described key's unit.
     pub value: String,
-    /// Where.
+    /// The value's source.
     pub source: ConfigSource,
 }
 
-/// Every key of a resource, as the node with these defaults sees it. The cluster-wide default has only the keys
-/// that are set there, and a broker those of [`TAKEN_CONFIGS`] that are set for it or for all. A broker can be described by itself alone:
-/// only it knows its static values.
+/// Describes every key of a resource, as seen by the node with these defaults. The cluster-wide default lists only the
+/// keys that are set on it. A broker lists a key of [`TAKEN_CONFIGS`] only if it is set for that broker or for all.
+/// Only a broker itself can describe its configuration, because no other node knows its static values.
 pub fn describe(
     image: &ClusterImage,
     resource: &ConfigResource,
@@ -123,7 +123,7 @@ pub fn effective_value(
 fn described(def: &'static ConfigDef, found: Vec<Found>) -> DescribedConfig {
     let source = found.first().map_or(ConfigSource::Default, |found| found.source);
     let sensitive = def.kind == ConfigKind::Password;
-    // Of a secret not even its places are told: each would have a value.
+    // A secret's synonyms are omitted too, because each contains a value.
     let found = if sensitive { Vec::new() } else { found };
     DescribedConfig {
         name: def.name,

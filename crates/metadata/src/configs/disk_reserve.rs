@@ -1,9 +1,9 @@
-//! How much of each log directory's disk is kept free of clients' records.
+//! The free space that a broker reserves in each log directory.
 
 use super::resolve::{NodeDefaults, node_setting};
 use crate::ClusterImage;
 
-/// `ottla.disk.reserve.bytes` on the node, at this image; `None`: it goes by the size of the disk.
+/// The node's `ottla.disk.reserve.bytes` at `image`. `None` means that the reserve depends on the disk's size.
 pub fn disk_reserve(image: &ClusterImage, node: &NodeDefaults) -> Option<u64> {
     let bytes: i64 = node_setting(image, node, "ottla.disk.reserve.bytes");
     u64::try_from(bytes).ok()

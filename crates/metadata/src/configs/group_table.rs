@@ -1,8 +1,8 @@
-//! Every key of a consumer group that Ottla honours. Names, types and defaults are Kafka's 4.x.
+//! The consumer group keys that Ottla supports. Names, types and defaults are those of Kafka 4.x.
 
 use super::def::{ConfigDef, ConfigKind, Synonym, UpdateMode, Valid};
 
-/// A time of a group's members, in milliseconds.
+/// Defines a group key whose value is in milliseconds.
 const fn millis(
     name: &'static str,
     default: &'static str,
@@ -20,9 +20,9 @@ const fn millis(
     }
 }
 
-/// A group's key for how often its members are to be heard of.
+/// The group key for the heartbeat interval.
 pub(crate) const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
-/// A group's key for how long its members may be silent.
+/// The group key for the session timeout.
 pub(crate) const SESSION: &str = "consumer.session.timeout.ms";
 
 /// Group keys, in the order of their names.

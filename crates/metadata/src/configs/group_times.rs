@@ -1,4 +1,4 @@
-//! What is set for one consumer group: how often its members are to be heard of, how long they may be silent.
+//! A consumer group's overrides of the heartbeat interval and the session timeout.
 
 use super::{
     def::{ConfigError, Synonym},
@@ -7,8 +7,7 @@ use super::{
 };
 use crate::{ClusterImage, ConfigResource};
 
-/// The times that are set for one group of the KIP-848 protocol, in milliseconds; `None`: as on its
-/// coordinator.
+/// The overrides of one KIP-848 group, in milliseconds. `None` means that the coordinator's default applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupTimes {
     /// `consumer.session.timeout.ms`.
@@ -18,12 +17,12 @@ pub struct GroupTimes {
 }
 
 impl GroupTimes {
-    /// What is set for the group at this image.
+    /// Reads the group's overrides from `image`.
     pub fn set_for(image: &ClusterImage, group: &str) -> Self {
         let resource = ConfigResource::Group(group.to_owned());
         let value = |key| {
             let def = group_def(key).expect("a key that is looked up is in the table");
-            // A value that this version refuses (written by another one) counts for nothing.
+            // Ignore a value that another version wrote and this version rejects.
             let value = image
                 .config(&resource, key)
                 .filter(|value| def.check(value).is_ok());
@@ -35,8 +34,8 @@ impl GroupTimes {
         }
     }
 
-    /// Whether what is set for a group lies within a node's limits, and fits together with each other and
-    /// with what holds on the node where it is not set.
+    /// Checks that the overrides are within the node's limits and consistent with each other. The node's default stands
+    /// in for a missing override.
     pub fn check(self, image: &ClusterImage, node: &NodeDefaults) -> Result<(), ConfigError> {
         within(SESSION, self.session_timeout_ms, node)?;
         within(HEARTBEAT, self.heartbeat_interval_ms, node)?;
@@ -56,7 +55,7 @@ impl GroupTimes {
     }
 }
 
-/// What holds on a node for a group that has no value of its own.
+/// The node's default for a group without an override.
 fn of_node(key: &str, image: &ClusterImage, node: &NodeDefaults) -> Option<i32> {
     let def = group_def(key)?;
     let mut set = def

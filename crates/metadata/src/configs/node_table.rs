@@ -1,6 +1,5 @@
-//! Every key of a node's file that Ottla honours. Names, types and defaults are Kafka's 4.x, except for
-//! what the documentation of a key says; keys of Ottla's own begin with `ottla.`. One table, as long as there are
-//! keys.
+//! The node keys that Ottla supports. Names, types and defaults are those of Kafka 4.x, unless a key's description says
+//! otherwise. Ottla's own keys begin with `ottla.`.
 
 use super::def::{ConfigDef, ConfigKind, UpdateMode, Valid};
 
@@ -42,7 +41,7 @@ const fn topic_default(
     }
 }
 
-/// A key that is no topic's and can be changed while the node runs.
+/// A dynamic key that is not a topic default.
 pub(super) const fn live(
     name: &'static str,
     kind: ConfigKind,
@@ -53,7 +52,7 @@ pub(super) const fn live(
     topic_default(name, kind, Some(default), valid, doc)
 }
 
-/// A key that Kafka changes while the node runs, and Ottla reads when it starts.
+/// A key that is dynamic in Kafka, but that Ottla reads only at startup.
 const fn taken(
     name: &'static str,
     kind: ConfigKind,
@@ -67,7 +66,7 @@ const fn taken(
     }
 }
 
-/// As [`topic_default`], for what all nodes must agree on.
+/// Like [`topic_default`], for a key that must be the same on all nodes.
 const fn agreed(
     name: &'static str,
     kind: ConfigKind,

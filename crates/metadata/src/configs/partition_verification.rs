@@ -1,10 +1,10 @@
-//! Whether leaders ask coordinators about partitions that a transaction comes to.
+//! Whether leaders verify with the coordinator that a partition is part of a transaction.
 
 use super::resolve::{NodeDefaults, node_setting};
 use crate::ClusterImage;
 
-/// `transaction.partition.verification.enable` on the node, at this image. It is about producers of the first protocol:
-/// those of the second have their partitions added by the same question.
+/// The node's `transaction.partition.verification.enable` at `image`. It affects only transaction protocol V1; in V2,
+/// the same request adds the partition to the transaction.
 pub fn verifies_partitions(image: &ClusterImage, node: &NodeDefaults) -> bool {
     node_setting(image, node, "transaction.partition.verification.enable")
 }

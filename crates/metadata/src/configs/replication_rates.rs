@@ -1,4 +1,4 @@
-//! How fast replicas are copied from one broker to another until they are in sync.
+//! Replication throttles for out-of-sync replicas.
 
 use protocol::{BrokerId, PartitionIndex, TopicName};
 
@@ -8,17 +8,17 @@ use super::{
 };
 use crate::{ClusterImage, ConfigResource};
 
-/// Which end of a copy a broker is.
+/// The side of replication that a throttle applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyEnd {
-    /// It leads, and sends.
+    /// The leader, which sends.
     Leader,
-    /// It follows, and receives.
+    /// The follower, which receives.
     Follower,
 }
 
 impl CopyEnd {
-    /// The topic's key that lists the replicas which are throttled at this end (KIP-73).
+    /// The topic key that lists the replicas throttled on this side (KIP-73).
     const fn replicas_key(self) -> &'static str {
         match self {
             Self::Leader => "leader.replication.throttled.replicas",
@@ -27,20 +27,20 @@ impl CopyEnd {
     }
 }
 
-/// Bytes a second that a broker copies, each over all partitions; the keys name the ends.
+/// A broker's replication throttles, in bytes per second across all partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicationRates {
     /// `leader.replication.throttled.rate`: sent to listed replicas.
     pub leader: u64,
     /// `follower.replication.throttled.rate`: received by listed replicas.
     pub follower: u64,
-    /// `ottla.replica.recovery.max.bytes.per.second`: sent to new replicas that nobody has listed, and as much
-    /// received by them.
+    /// `ottla.replica.recovery.max.bytes.per.second`: applies to new replicas that are not listed, separately for
+    /// sending and receiving.
     pub recovery: u64,
 }
 
 impl ReplicationRates {
-    /// What holds on the node, at this image.
+    /// Resolves the node's throttles at `image`.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         Self {
             leader: node_setting(image, node, "leader.replication.throttled.rate"),
@@ -50,7 +50,7 @@ impl ReplicationRates {
     }
 }
 
-/// Whether the topic lists the broker's replica of the partition as one that is throttled at this end.
+/// Whether the topic lists the broker's replica of the partition as throttled on this side.
 pub fn is_throttled(
     image: &ClusterImage,
     (topic, partition): (&TopicName, PartitionIndex),

@@ -1,4 +1,4 @@
-//! Which of the places where a key is set counts.
+//! Resolves a key's effective value from its sources, in order of precedence.
 
 use std::{collections::BTreeMap, str::FromStr};
 
@@ -10,18 +10,18 @@ use super::{
 };
 use crate::{ClusterImage, ConfigResource};
 
-/// What a node brings along: its own values, from file, environment and command line.
+/// A node's static configuration, from its file, environment and command line.
 #[derive(Clone, Debug, Default)]
 pub struct NodeDefaults {
-    /// The node, where it is a broker: its dynamic values count for it.
+    /// The node's id if it is a broker, used to look up its dynamic values.
     broker: Option<BrokerId>,
     /// Static values by key.
     values: BTreeMap<String, String>,
 }
 
 impl NodeDefaults {
-    /// A node with these static values. Where `process.roles` says that it is a broker, values that are
-    /// set at runtime for its `node.id` count for it. [`validate`](super::validate) has seen the values.
+    /// Wraps static values that have passed [`validate`](super::validate). If `process.roles` includes `broker`,
+    /// dynamic values for its `node.id` apply too.
     pub fn new(values: BTreeMap<String, String>) -> Self {
         let is_broker = values
             .get("process.roles")
@@ -34,7 +34,7 @@ impl NodeDefaults {
         Self { broker, values }
     }
 
-    /// What is known from afar of a broker: who it is, and some of its static values.
+    /// A partial view of a remote broker's configuration: its id and some of its static values.
     pub fn of_broker(broker: BrokerId, values: BTreeMap<String, String>) -> Self {
         Self {
             broker: Some(broker),
@@ -58,7 +58,7 @@ impl NodeDefaults {
     }
 }
 
-/// Where a value was found, nearest first; the discriminants are those of DescribeConfigs.
+/// The source of a value, in order of precedence. The discriminants are those of DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigSource {
     /// Set for the topic.
@@ -75,7 +75,7 @@ pub enum ConfigSource {
     Group = 8,
 }
 
-/// One place where a key has a value.
+/// A key's value from one source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) source: ConfigSource,
@@ -84,7 +84,7 @@ pub(crate) struct Found {
     pub(crate) value: String,
 }
 
-/// Every place where a topic's key has a value that fits, nearest first.
+/// All valid values of a topic key, in order of precedence.
 pub(crate) fn topic_values<'a>(
     image: &'a ClusterImage,
     topic: &TopicName,
@@ -95,8 +95,8 @@ pub(crate) fn topic_values<'a>(
     resource_values(image, &topic, ConfigSource::Topic, def, node)
 }
 
-/// Every place where a key of something that has node keys as its defaults has a value that fits, nearest
-/// first; `source` is what its own values are called.
+/// All valid values of a resource's key, including its node key defaults, in order of precedence. `source` labels the
+/// resource's own value.
 pub(crate) fn resource_values<'a>(
     image: &'a ClusterImage,
     resource: &ConfigResource,
@@ -113,7 +113,7 @@ pub(crate) fn resource_values<'a>(
         .synonyms
         .iter()
         .flat_map(move |&synonym| node_values(image, synonym, node));
-    // Kafka's name for the default is the node's key, where that counts in the same unit.
+    // Kafka reports the default under the node key's name if that key has the same unit.
     let same_unit = def.synonyms.iter().rfind(|synonym| synonym.scale == 1);
     let built_in = def.default.map(|value| Found {
         source: ConfigSource::Default,
@@ -123,11 +123,11 @@ pub(crate) fn resource_values<'a>(
     own.into_iter()
         .chain(inherited)
         .chain(built_in)
-        // A value that this version refuses (written by another one) gives way to the next.
+        // Skip a value that another version wrote and this version rejects.
         .filter(|found| def.check(&found.value).is_ok())
 }
 
-/// Every place where a node's key has a value, nearest first, without its built-in default.
+/// All values of a node key in order of precedence, without its built-in default.
 pub(crate) fn node_values<'a>(
     image: &'a ClusterImage,
     synonym: Synonym,
@@ -155,8 +155,8 @@ pub(crate) fn node_values<'a>(
     })
 }
 
-/// The nearest value of a node's key that fits it, or else its built-in default. The key must be in the table,
-/// and have a default of this type.
+/// The first valid value of a node key, or its built-in default. The key must be in the table and have a default of
+/// type `T`.
 pub(super) fn node_setting<T: FromStr>(image: &ClusterImage, node: &NodeDefaults, key: &'static str) -> T {
     let def = node_def(key).expect("a key that is looked up is in the table");
     let set = node_values(image, Synonym::of(key), node)

@@ -1,6 +1,6 @@
-//! Kafka's keys that an administrator may change while a broker runs, and that change nothing in Ottla: threads and
-//! buffers that it sizes by itself, and the tuning of what it does not have. They are taken, so that Kafka's tools
-//! and operators work, and shown while they are set; what asks for something that is not there is refused.
+//! Kafka's dynamic broker keys that have no effect in Ottla: thread and buffer sizes that Ottla chooses itself, and
+//! tuning for features that it lacks. They are accepted and displayed so that Kafka's tools and operators work. A value
+//! that would enable a missing feature is rejected.
 
 use super::def::{ConfigDef, ConfigKind, UpdateMode, Valid};
 
@@ -16,7 +16,7 @@ const fn taken(name: &'static str, kind: ConfigKind, default: &'static str, vali
     }
 }
 
-/// These keys, in the order of their names.
+/// The ignored keys, sorted by name.
 pub static TAKEN_CONFIGS: &[ConfigDef] = &[
     taken("background.threads", ConfigKind::Int, "10", Valid::AtLeast(1)),
     taken(
@@ -216,7 +216,7 @@ pub static TAKEN_CONFIGS: &[ConfigDef] = &[
     ),
 ];
 
-/// The definition of such a key.
+/// The definition of an ignored key.
 pub(super) fn taken_def(key: &str) -> Option<&'static ConfigDef> {
     TAKEN_CONFIGS.iter().find(|def| def.name == key)
 }

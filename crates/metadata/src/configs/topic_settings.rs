@@ -33,12 +33,12 @@ pub struct CleanupPolicy {
 pub enum TopicCompression {
     /// As the producer sent it.
     Producer,
-    /// Always this one.
+    /// Always this codec.
     Fixed(Compression),
 }
 
-/// What holds for one topic on one node. [`TOPIC_CONFIGS`](super::TOPIC_CONFIGS) has the meaning and
-/// the default of each.
+/// A topic's effective configuration on one node. [`TOPIC_CONFIGS`](super::TOPIC_CONFIGS) documents each key and its
+/// default.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicSettings {
     /// `cleanup.policy`.
@@ -51,7 +51,7 @@ pub struct TopicSettings {
     pub delete_retention: Duration,
     /// `file.delete.delay.ms`.
     pub file_delete_delay: Duration,
-    /// `flush.messages`: 1 means that durable is fdatasync.
+    /// `flush.messages`. With 1, a record is durable only after fdatasync.
     pub flush_messages: u64,
     /// `flush.ms`; `None`: never by time.
     pub flush_interval: Option<Duration>,
@@ -77,7 +77,7 @@ pub struct TopicSettings {
     pub preallocate: bool,
     /// `retention.bytes`; `None`: no limit.
     pub retention_bytes: Option<u64>,
-    /// `retention.ms`; `None`: for ever.
+    /// `retention.ms`; `None`: no limit.
     pub retention: Option<Duration>,
     /// `segment.bytes`.
     pub segment_bytes: u32,
@@ -90,8 +90,8 @@ pub struct TopicSettings {
 }
 
 impl TopicSettings {
-    /// What holds for `topic` on the node, at this image. `min.insync.replicas` is not in it: that is a matter of
-    /// each partition ([`min_insync_replicas`]).
+    /// Resolves the configuration of `topic` on the node at `image`. `min.insync.replicas` is resolved per partition,
+    /// by [`min_insync_replicas`].
     pub fn resolve(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Self {
         let lookup = Lookup { image, topic, node };
         let policy = lookup.text(CLEANUP_POLICY);
@@ -137,12 +137,11 @@ impl TopicSettings {
         }
     }
 
-    /// Whether what holds for `topic` goes together, as Kafka's `LogConfig.validateValues` asks: a record must
-    /// not be kept from compaction for longer than it may stay uncompacted. What nobody has set for the topic
-    /// itself is not its fault.
+    /// Checks that the topic's configuration is consistent, like Kafka's `LogConfig.validateValues`: the minimum
+    /// compaction lag must not exceed the maximum. A conflict purely between inherited defaults is not the topic's
+    /// error.
     ///
-    /// An empty `cleanup.policy` has to wait until no broker of a version is left that would take it for
-    /// `delete`.
+    /// An empty `cleanup.policy` is rejected while a broker may still run a version that would treat it as `delete`.
     pub fn check(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Result<(), ConfigError> {
         let resource = ConfigResource::Topic(topic.clone());
         let keeps_all = image
@@ -174,11 +173,12 @@ impl TopicSettings {
     }
 }
 
-/// How many replicas of the partition every acknowledged record is on: `min.insync.replicas` of its topic, at most
-/// the partition's own replication factor, which is the smaller one while it changes.
+/// The partition's effective `min.insync.replicas`: the topic's value, capped at the partition's replication factor
+/// (the smaller one during a reassignment).
 ///
-/// The same on every node at the same image: it takes part in what may be elected (KIP-966). Were it another for the
-/// leader than for the controller, the controller could elect a replica that lacks what the leader has acknowledged.
+/// It must be the same on every node for the same image, because it determines which replicas are eligible to lead
+/// (KIP-966). If the leader and the controller disagreed, the controller could elect a replica that lacks acknowledged
+/// records.
 pub fn min_insync_replicas(
     image: &ClusterImage,
     topic: &TopicName,
@@ -187,7 +187,7 @@ pub fn min_insync_replicas(
     default_min_insync_replicas(image, topic, partition.replication_factor())
 }
 
-/// [`min_insync_replicas`] of a partition with so many replicas.
+/// [`min_insync_replicas`] for a given replication factor.
 pub(super) fn default_min_insync_replicas(
     image: &ClusterImage,
     topic: &TopicName,
@@ -238,17 +238,17 @@ impl Lookup<'_> {
     }
 
     fn number(&self, key: &'static str) -> i64 {
-        // What was found has passed the key's check.
+        // The value has already been validated.
         self.text(key)
             .parse()
             .expect("a value that was checked as a number")
     }
 
-    /// What a codec's level is set to, where that is not what leaves it to the codec.
+    /// The codec's configured level, or `None` if it is the value that selects the codec's default.
     fn compression_level(&self, compression: TopicCompression) -> Option<i32> {
         let (key, codec_s_own) = match compression {
             TopicCompression::Fixed(Compression::Gzip) => ("compression.gzip.level", -1),
-            // Kafka's default level stands for another compressor than the levels do.
+            // Kafka's default level selects a different compressor than the other levels.
             TopicCompression::Fixed(Compression::Lz4) => ("compression.lz4.level", 9),
             TopicCompression::Fixed(Compression::Zstd) => ("compression.zstd.level", 3),
             TopicCompression::Fixed(Compression::None | Compression::Snappy) | TopicCompression::Producer => {

@@ -1,5 +1,5 @@
-//! Every topic key that Ottla honours. Names, types and defaults are Kafka's 4.x, except for what the
-//! documentation of a key says.
+//! The topic keys that Ottla supports. Names, types and defaults are those of Kafka 4.x, unless a key's description
+//! says otherwise.
 
 use super::def::{ConfigDef, ConfigKind, Synonym, UpdateMode, Valid};
 
@@ -23,7 +23,7 @@ const fn topic(
     }
 }
 
-/// A topic's key of Kafka's for something that Ottla does not have: taken as far as it asks for nothing.
+/// Defines a Kafka topic key for a feature that Ottla lacks. Only values that leave the feature off are accepted.
 const fn neutral(
     name: &'static str,
     kind: ConfigKind,
@@ -34,7 +34,7 @@ const fn neutral(
     topic(name, kind, default, valid, &[], doc)
 }
 
-/// Why keys of tiered storage take nothing else.
+/// The reason for rejecting values that enable tiered storage.
 const NO_TIERS: &str = "Ottla has no tiered storage";
 
 /// `Long.MAX_VALUE`: Kafka's way of writing "never".

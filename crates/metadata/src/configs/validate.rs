@@ -1,4 +1,4 @@
-//! Whether a key may be set to a value in a place.
+//! Validates a key and value for a scope.
 
 use super::{
     GROUP_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS,
@@ -74,8 +74,8 @@ impl Scope {
     }
 }
 
-/// Whether `key` may be set to `value` there. A node's file may have the keys of
-/// [`is_known_but_absent`](super::is_known_but_absent) too; they are unknown here.
+/// Validates setting `key` to `value` in `scope`. Keys that match [`is_known_but_absent`](super::is_known_but_absent)
+/// are allowed in a node's file, but this function reports them as unknown.
 pub fn validate(scope: Scope, key: &str, value: &str) -> Result<(), ConfigError> {
     let def = scope.definition(key)?;
     match (scope, def.update) {
@@ -83,7 +83,7 @@ pub fn validate(scope: Scope, key: &str, value: &str) -> Result<(), ConfigError>
             Err(ConfigError::ReadOnly { key: key.to_owned() })
         }
         (Scope::Broker, UpdateMode::ClusterWide) => Err(ConfigError::ClusterWideOnly { key: key.to_owned() }),
-        // Brokers of an older version would take it for the default, and delete what is to be kept.
+        // An older broker would treat it as the default and delete data that should be kept.
         (Scope::Broker | Scope::ClusterDefault, _)
             if matches!(def.valid, Valid::AnyOf(_)) && list_items(value).is_empty() =>
         {
@@ -104,7 +104,7 @@ pub fn validate(scope: Scope, key: &str, value: &str) -> Result<(), ConfigError>
             })
         }
         _ => def.check(value).map_err(|error| match error {
-            // A listener's own key is called by its whole name.
+            // Report a per-listener key under its full name.
             ConfigError::InvalidValue { value, why, .. } => ConfigError::InvalidValue {
                 key: key.to_owned(),
                 value,
@@ -120,7 +120,7 @@ pub fn config_kind(scope: Scope, key: &str) -> Result<ConfigKind, ConfigError> {
     scope.definition(key).map(|def| def.kind)
 }
 
-/// The known key that looks most like `key`, where one looks like it at all.
+/// The known key most similar to `key`, if any is similar enough.
 pub(super) fn nearest(key: &str, table: &[ConfigDef]) -> Option<String> {
     /// Below this, a suggestion would be a guess.
     const LIKENESS: f64 = 0.8;
