@@ -7,7 +7,7 @@ use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 use security::quota::{self, Given, Limit, QuotaKey, Usage};
 
-use crate::service::{Caller, Hasty, Identity};
+use crate::service::{Caller, QuotaViolationPolicy, Identity};
 use crate::session::ImageStore;
 
 /// The cluster's quotas, and their usage on this broker.
@@ -67,7 +67,7 @@ impl ClientQuotas {
                 }
             }
             // Clients that are refused for their haste wait when they are refused, not when they make the debt.
-            _ if caller.hasty == Hasty::Delayed || !used.change_debt.is_zero() => {
+            _ if caller.hasty == QuotaViolationPolicy::Delayed || !used.change_debt.is_zero() => {
                 waits.push(self.change_debt(caller, used.api));
             }
             _ => {}

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::context::BrokerContext;
 use crate::http::{TransientSeries, label_value};
 use crate::metric_names;
-use crate::service::{Leaders, Reach};
+use crate::service::{Leaders, ForwardingPolicy};
 use coordinator::group::{GROUP_STATES, GroupLag, GroupShard};
 pub(crate) use history::LagHistory;
 use history::Measured;
@@ -62,7 +62,7 @@ pub(crate) async fn measure(broker: Arc<BrokerContext>, shown: TransientSeries, 
             ..query(place, At::Earliest(EarliestOffset {}))
         });
         let results = Leaders(&broker)
-            .find_offsets(queries.collect(), Reach::Cluster)
+            .find_offsets(queries.collect(), ForwardingPolicy::Cluster)
             .await;
         for ((position, _), result) in searches.iter().zip(results) {
             unread.record(now, position, result.offset);
@@ -106,7 +106,7 @@ fn query((topic, partition): &Place, at: At) -> OffsetQuery {
 /// The offsets of the partitions whose leaders respond.
 async fn offsets_at(broker: &BrokerContext, places: &BTreeSet<Place>, at: At) -> BTreeMap<Place, i64> {
     let queries = places.iter().map(|place| query(place, at)).collect();
-    let answers = Leaders(broker).find_offsets(queries, Reach::Cluster).await;
+    let answers = Leaders(broker).find_offsets(queries, ForwardingPolicy::Cluster).await;
     places
         .iter()
         .zip(answers)

@@ -13,7 +13,7 @@ use protocol::{
 use security::acl::Operation;
 
 use crate::figures::TopicStatsByName;
-use crate::service::{Reach, View};
+use crate::service::{ForwardingPolicy, View};
 
 pub(super) fn cluster(image: &ClusterImage, quorum: DescribeQuorumReply) -> DescribeClusterResponse {
     let controllers = quorum.voters.iter().map(|voter| ControllerNode {
@@ -118,10 +118,10 @@ pub(super) fn topics(view: &View, include_internal: bool) -> ListTopicsResponse 
 
 /// Adds what is known of each topic. Who asks for what is `Here` gets the topics that this broker leads something of, and
 /// adds them up.
-pub(super) fn add_figures(listed: &mut ListTopicsResponse, known: &TopicStatsByName, reach: Reach) {
+pub(super) fn add_figures(listed: &mut ListTopicsResponse, known: &TopicStatsByName, reach: ForwardingPolicy) {
     for topic in &mut listed.topics {
         topic.figures = known.topics.get(&topic.name).copied();
-        if reach == Reach::Cluster {
+        if reach == ForwardingPolicy::Cluster {
             topic.figures.get_or_insert_default();
         }
     }

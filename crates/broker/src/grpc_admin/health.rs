@@ -24,9 +24,9 @@ use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use super::{denied, log_directories};
-use crate::service::{Reach, Service};
+use crate::service::{ForwardingPolicy, Service};
 use causes::Causes;
-use partitions::{PartitionProblems, Trouble};
+use partitions::{PartitionProblems, PartitionProblemKind};
 
 /// How long brokers and controllers have to answer: whoever is slower is part of the picture.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -56,7 +56,7 @@ async fn look(service: &Service) -> Result<DescribeHealthResponse, Status> {
         };
         let described = timeout(
             PATIENCE,
-            log_directories::describe_broker(service, request, Reach::Cluster),
+            log_directories::describe_broker(service, request, ForwardingPolicy::Cluster),
         );
         let described = described.await.map_err(|_| "it does not answer".to_owned());
         let described = described.and_then(|known| known.map_err(|status| status.message().to_owned()));
@@ -65,7 +65,7 @@ async fn look(service: &Service) -> Result<DescribeHealthResponse, Status> {
     let (quorum, disks, figures) = tokio::join!(
         service.describe_quorum(Instant::now() + PATIENCE),
         join_all(disks),
-        service.figures(Reach::Cluster),
+        service.figures(ForwardingPolicy::Cluster),
     );
     let quorum = quorum.ok();
     let leader = quorum.as_ref().map(|quorum| BrokerId(quorum.leader_id));
@@ -223,8 +223,8 @@ impl Seen<'_> {
                 .first()
                 .map_or_else(|| HealthLevel::Ok.into(), |worst| worst.level),
             summary: String::new(),
-            offline_partitions: count(Trouble::Offline),
-            under_min_isr_partitions: count(Trouble::UnderMinIsr),
+            offline_partitions: count(PartitionProblemKind::Offline),
+            under_min_isr_partitions: count(PartitionProblemKind::UnderMinIsr),
             under_replicated_partitions: found.counts.values().sum(),
             fenced_brokers: fenced,
             active_controller: self.controller.map_or(-1, BrokerId::get),

@@ -58,7 +58,7 @@ use tonic::{Request, Response, Status};
 use crate::context::BrokerContext;
 use crate::controller_client::ControllerError;
 use crate::peers::{admin, kafka_error};
-use crate::service::{Caller, Confirmation, NoMetadataYet, NotDescribed, Reach, Service};
+use crate::service::{Caller, Confirmation, NoMetadataYet, NotDescribed, ForwardingPolicy, Service};
 
 /// How long a change may take where the caller does not say.
 const DEFAULT_TIMEOUT_MS: u32 = 30_000;
@@ -90,11 +90,11 @@ impl AdminService {
     }
 
     /// How far a request goes: another broker passes on what only this one can answer.
-    fn reach<T>(&self, request: &Request<T>) -> Reach {
+    fn reach<T>(&self, request: &Request<T>) -> ForwardingPolicy {
         if self.is_passed_on(request) {
-            Reach::Here
+            ForwardingPolicy::Here
         } else {
-            Reach::Cluster
+            ForwardingPolicy::Cluster
         }
     }
 
@@ -710,7 +710,7 @@ impl Admin for AdminService {
         let reach = self.reach(&request);
         let queries = request.into_inner().queries;
         // A broker that passes a query on has confirmed its partition, and retries if this one does not know it yet.
-        let named = queries.iter().filter(|_| reach == Reach::Cluster);
+        let named = queries.iter().filter(|_| reach == ForwardingPolicy::Cluster);
         let named = named.map(|query| (query.topic.as_str(), query.partition));
         let unconfirmed = service.confirm_partitions(named.collect()).await;
         let mut answers = service.find_offsets(queries, reach).await;

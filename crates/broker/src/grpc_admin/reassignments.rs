@@ -13,7 +13,7 @@ use protocol::{BrokerId, TopicPartition};
 use tonic::Status;
 
 use super::log_directories::describe_broker;
-use crate::service::{Reach, Service};
+use crate::service::{ForwardingPolicy, Service};
 
 /// How long the brokers may take to say how large their replicas are.
 const SIZES: Duration = Duration::from_secs(3);
@@ -113,7 +113,7 @@ async fn sizes(service: &Service, under_way: &[(TopicPartition, &str, &Partition
             broker_id: id.get(),
             sizes_of: topics.into_iter().map(topic).collect(),
         };
-        let answer = tokio::time::timeout(SIZES, describe_broker(service, request, Reach::Cluster)).await;
+        let answer = tokio::time::timeout(SIZES, describe_broker(service, request, ForwardingPolicy::Cluster)).await;
         match answer {
             Ok(Ok(described)) => described.sizes.into_iter().map(|size| (id, size)).collect(),
             Ok(Err(_)) | Err(_) => Vec::new(),

@@ -6,7 +6,7 @@ use protocol::grpc::v1::NewRecord;
 use protocol::records::recompress;
 use protocol::{ErrorCode, ProducerId};
 
-use crate::partitions::append::Refusal;
+use crate::partitions::append::AppendError;
 use crate::records::Validator;
 
 /// However much a topic takes, batches of more than one record are no larger than this before compression.
@@ -92,7 +92,7 @@ pub(super) async fn compress(
     validator: &Validator,
     batch: Bytes,
     codec: Compression,
-) -> Result<Bytes, Refusal> {
+) -> Result<Bytes, AppendError> {
     if codec == Compression::None {
         return Ok(batch);
     }
@@ -106,7 +106,7 @@ pub(super) async fn compress(
     // Nothing of this can fail: the records are in memory, and there is no limit.
     compressed.map(Bytes::from).map_err(|error| {
         let why = format!("the batch could not be compressed: {error:?}");
-        Refusal::new(ErrorCode::UnknownServerError, why)
+        AppendError::new(ErrorCode::UnknownServerError, why)
     })
 }
 

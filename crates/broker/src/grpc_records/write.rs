@@ -25,7 +25,7 @@ use super::fetch::confirmed_view;
 use super::partitioner::Partitioner;
 use super::producers::Producer;
 use super::{RecordsService, status};
-use crate::partitions::append::Refusal;
+use crate::partitions::append::AppendError;
 use crate::peers::{Appended, kafka_error};
 use crate::service::{Grant, Service, View};
 
@@ -44,7 +44,7 @@ pub(super) struct Writing {
 
 /// What all batches of a [`Writing`] have in common.
 #[derive(Clone, Copy)]
-struct Manner {
+struct BatchOptions {
     /// Why the topic may be written to.
     grant: Grant,
     acks: Acks,
@@ -80,7 +80,7 @@ impl RecordsService {
         let settings = service.topic_settings(&topic.name);
         let compressed = writing.compression != Compression::None
             || matches!(settings.compression, TopicCompression::Fixed(codec) if codec != Compression::None);
-        let manner = Manner {
+        let manner = BatchOptions {
             grant,
             acks: writing.acks,
             compression: writing.compression,
@@ -162,7 +162,7 @@ pub(super) async fn append_once(
     batch: Bytes,
     deadline: Instant,
 ) -> Result<Appended, Status> {
-    let manner = Manner {
+    let manner = BatchOptions {
         grant,
         acks: Acks::All,
         compression: Compression::None,
@@ -183,7 +183,7 @@ async fn write_partition(
     tp: TopicPartition,
     records: Vec<Placed>,
     mut sequence: Option<Sequence>,
-    manner: Manner,
+    manner: BatchOptions,
 ) -> Lane {
     let mut results = Vec::with_capacity(records.len());
     let mut rest = &records[..];
@@ -218,8 +218,8 @@ async fn write_batch(
     service: &Service,
     tp: TopicPartition,
     batch: Bytes,
-    manner: Manner,
-) -> Result<Appended, Refusal> {
+    manner: BatchOptions,
+) -> Result<Appended, AppendError> {
     let batch = batches::compress(service.validator(), batch, manner.compression).await?;
     let mut images = service.images();
     let mut may_be_written = false;
@@ -228,7 +228,7 @@ async fn write_batch(
         let (refusal, attempted) = match leader(&image, tp)? {
             None => {
                 let why = format!("nobody leads partition {}", tp.partition);
-                (Refusal::new(ErrorCode::LeaderNotAvailable, why), false)
+                (AppendError::new(ErrorCode::LeaderNotAvailable, why), false)
             }
             Some((leader, epoch)) => {
                 let attempt = service.append_at(
@@ -244,7 +244,7 @@ async fn write_batch(
                         outcome = attempt => outcome,
                         // It may hang at a broker that nobody follows any more.
                         () = replaced(service.images(), tp, epoch) => {
-                            Err(Refusal::new(ErrorCode::NotLeaderOrFollower, "the leader has changed"))
+                            Err(AppendError::new(ErrorCode::NotLeaderOrFollower, "the leader has changed"))
                         }
                     }
                 } else {
@@ -284,10 +284,10 @@ fn leaves_open(error: ErrorCode) -> bool {
 }
 
 /// The refusal of a batch that may have been written all the same.
-fn in_doubt(last: Refusal) -> Refusal {
+fn in_doubt(last: AppendError) -> AppendError {
     match last.error {
         ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend => last,
-        other => Refusal::new(
+        other => AppendError::new(
             ErrorCode::RequestTimedOut,
             format!(
                 "it may have been written; the last attempt: {other}: {}",
@@ -362,7 +362,7 @@ fn written(
 }
 
 /// Each record of a batch that was refused, and of those that would have followed, with its reason.
-fn failed(now: &[Placed], later: &[Placed], refusal: &Refusal) -> Vec<(usize, ProducedRecord)> {
+fn failed(now: &[Placed], later: &[Placed], refusal: &AppendError) -> Vec<(usize, ProducedRecord)> {
     let faults: BTreeMap<usize, &str> = refusal
         .faults
         .iter()
@@ -384,10 +384,10 @@ fn failed(now: &[Placed], later: &[Placed], refusal: &Refusal) -> Vec<(usize, Pr
 }
 
 /// Who leads, and since which epoch; refused for good where the partition is gone.
-fn leader(image: &ClusterImage, tp: TopicPartition) -> Result<Option<(BrokerId, LeaderEpoch)>, Refusal> {
+fn leader(image: &ClusterImage, tp: TopicPartition) -> Result<Option<(BrokerId, LeaderEpoch)>, AppendError> {
     let partition = image
         .partition(tp)
-        .ok_or_else(|| Refusal::new(ErrorCode::UnknownTopicOrPartition, "the topic was deleted"))?;
+        .ok_or_else(|| AppendError::new(ErrorCode::UnknownTopicOrPartition, "the topic was deleted"))?;
     Ok(partition.leader.map(|leader| (leader, partition.leader_epoch)))
 }
 
@@ -410,10 +410,10 @@ mod tests {
 
     #[test]
     fn a_batch_that_may_be_written_is_never_said_not_to_be() {
-        let told = in_doubt(Refusal::new(ErrorCode::NotEnoughReplicas, "one is down"));
+        let told = in_doubt(AppendError::new(ErrorCode::NotEnoughReplicas, "one is down"));
         assert_eq!(told.error, ErrorCode::RequestTimedOut);
         assert!(told.message.contains("one is down"), "{}", told.message);
-        let told = in_doubt(Refusal::new(ErrorCode::NotEnoughReplicasAfterAppend, "late"));
+        let told = in_doubt(AppendError::new(ErrorCode::NotEnoughReplicasAfterAppend, "late"));
         assert_eq!(told.error, ErrorCode::NotEnoughReplicasAfterAppend);
         assert!(leaves_open(ErrorCode::NetworkException));
         assert!(!leaves_open(ErrorCode::NotEnoughReplicas));

@@ -24,12 +24,12 @@ const COPY_STEP: usize = 256 << 10;
 const SLICES_MAX: usize = 64;
 
 /// Gives up a client that reads nothing, with [`io::ErrorKind::TimedOut`].
-pub(super) struct AnswerWriter<'a> {
+pub(super) struct ResponseWriter<'a> {
     memory: &'a ClientMemory,
     bulk: &'a BulkQueue,
 }
 
-impl<'a> AnswerWriter<'a> {
+impl<'a> ResponseWriter<'a> {
     pub(super) fn new(memory: &'a ClientMemory, bulk: &'a BulkQueue) -> Self {
         Self { memory, bulk }
     }
@@ -137,7 +137,7 @@ mod tests {
 
     async fn write(mut stream: impl AsyncWrite + Unpin, chunks: &[Bytes]) -> io::Result<()> {
         let (memory, bulk) = (ClientMemory::new(1 << 30), BulkQueue::default());
-        let writer = AnswerWriter::new(&memory, &bulk);
+        let writer = ResponseWriter::new(&memory, &bulk);
         writer.write_chunks(&mut stream, chunks.to_vec().into()).await
     }
 

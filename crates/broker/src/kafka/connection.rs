@@ -19,14 +19,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Answer, Request,
-    answer_writer::AnswerWriter,
+    answer_writer::ResponseWriter,
     dispatch::{self, Checked, Classified, Pending, Refused},
     frame::FrameError,
     frames::{Frame, Frames},
     handlers::api_versions,
-    login::{Entrance, NotLoggedIn},
+    login::{SaslAuthenticator, NotLoggedIn},
     refused_batches::RefusedBatches,
-    throttle::{self, Answered},
+    throttle::{self, ThrottledRequest},
 };
 use crate::client_memory::Held;
 use crate::client_quotas::{ClientQuotas, Used};
@@ -35,7 +35,7 @@ use crate::context::BrokerContext;
 use crate::listener::SniffedStream;
 use crate::login::{StaleGuard, StaleMetadata, Verifier};
 use crate::metric_names;
-use crate::service::{Caller, ClientConnection, Hasty, Identity, Service};
+use crate::service::{Caller, ClientConnection, QuotaViolationPolicy, Identity, Service};
 
 /// Produce requests of one connection that may wait for their acknowledgements together.
 const PIPELINE: usize = 64;
@@ -135,12 +135,12 @@ async fn run(
         .plain_socket()
         .map_or(Transfer::Copy, |_| Transfer::ZeroCopy);
     let bulk = broker.replicas.bulk_queue();
-    let writer = AnswerWriter::new(&broker.memory, bulk);
+    let writer = ResponseWriter::new(&broker.memory, bulk);
     let largest = broker.config.socket_request_max_bytes;
     let mut frames = Frames::new(stream, largest, broker.memory.clone(), bulk.clone());
     let mut entrance = info
         .verifier
-        .map(|verifier| Entrance::new(verifier, info.peer.ip(), largest, idle));
+        .map(|verifier| SaslAuthenticator::new(verifier, info.peer.ip(), largest, idle));
     if let Some(entrance) = &mut entrance {
         let nobody = Arc::clone(&client);
         let versions = |checked| answer(&broker, &nobody, checked);
@@ -256,7 +256,7 @@ async fn run(
                 deadline = Instant::now() + idle;
                 metrics::counter!(metric_names::BYTES_IN).increment(frame.len() as u64 + 4);
                 let next = dispatch::classify(&frame)?;
-                if !next.is(ApiKey::SaslHandshake) && entrance.as_ref().is_some_and(Entrance::is_expired) {
+                if !next.is(ApiKey::SaslHandshake) && entrance.as_ref().is_some_and(SaslAuthenticator::is_expired) {
                     return Err(Ended::Expired);
                 }
                 held = Some(next);
@@ -314,7 +314,7 @@ fn start(
         version,
         correlation_id,
     };
-    let answered = Answered {
+    let answered = ThrottledRequest {
         api: api.key,
         version,
         correlation_id,
@@ -342,12 +342,12 @@ fn start(
 }
 
 /// Clients that know of the error for changes in haste get it (KIP-599).
-fn hasty(api: ApiKey, version: i16) -> Hasty {
+fn hasty(api: ApiKey, version: i16) -> QuotaViolationPolicy {
     match (api, version) {
         (ApiKey::CreateTopics, ..6) | (ApiKey::DeleteTopics, ..5) | (ApiKey::CreatePartitions, ..3) => {
-            Hasty::Delayed
+            QuotaViolationPolicy::Delayed
         }
-        _ => Hasty::Refused,
+        _ => QuotaViolationPolicy::Refused,
     }
 }
 
@@ -355,7 +355,7 @@ fn hasty(api: ApiKey, version: i16) -> Hasty {
 async fn within_quotas(
     quotas: &ClientQuotas,
     caller: &Caller,
-    answered: Answered,
+    answered: ThrottledRequest,
     request_bytes: usize,
     mut pending: Pending,
 ) -> Result<Served, Refused> {

@@ -79,7 +79,7 @@ pub(crate) enum FrameError {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Cut {
     /// A frame of so many bytes begins, which are enough to count. Each is told once.
-    Coming(usize),
+    PartialFrame(usize),
     /// A frame, without its length.
     Whole(Bytes),
 }
@@ -125,7 +125,7 @@ impl Decoder for FrameDecoder {
         let size = size.ok_or(FrameError::Length { length, bounds })?;
         if size >= PAGE && !self.told {
             self.told = true;
-            return Ok(Some(Cut::Coming(size)));
+            return Ok(Some(Cut::PartialFrame(size)));
         }
         let missing = (size + 4).saturating_sub(buffer.len());
         if missing > 0 {
@@ -161,7 +161,7 @@ mod tests {
     /// Decodes a frame that is large enough to be told first.
     fn decode_large(decoder: &mut FrameDecoder, buffer: &mut BytesMut) -> Option<Bytes> {
         let coming = decoder.decode(buffer).expect("a length");
-        assert!(matches!(coming, Some(Cut::Coming(_))), "{coming:?}");
+        assert!(matches!(coming, Some(Cut::PartialFrame(_))), "{coming:?}");
         match decoder.decode(buffer).expect("a length") {
             Some(Cut::Whole(frame)) => Some(frame),
             other => {

@@ -30,7 +30,7 @@ pub(crate) struct Frames<R> {
     piece: Option<BoxFuture<'static, ()>>,
     /// A large frame waits for its turn; nothing is read meanwhile.
     turn: Option<BoxFuture<'static, Held>>,
-    coming: Option<Coming>,
+    coming: Option<PartialFrame>,
 }
 
 /// A request as it was sent.
@@ -43,7 +43,7 @@ pub(crate) struct Frame {
 }
 
 /// A large frame that has its memory, and is on its way.
-struct Coming {
+struct PartialFrame {
     held: Held,
     arrived: usize,
     stall: Stall,
@@ -108,7 +108,7 @@ impl<R: AsyncRead + Unpin> Stream for Frames<R> {
             if let Some(turn) = &mut this.turn {
                 let held = ready!(turn.as_mut().poll(cx));
                 this.turn = None;
-                this.coming = Some(Coming {
+                this.coming = Some(PartialFrame {
                     held,
                     arrived: 0,
                     stall: Stall::default(),
@@ -120,7 +120,7 @@ impl<R: AsyncRead + Unpin> Stream for Frames<R> {
             };
             match cut.transpose()? {
                 None => return Poll::Ready(None),
-                Some(Cut::Coming(size)) => {
+                Some(Cut::PartialFrame(size)) => {
                     this.size = size;
                     this.turn = Some(this.memory.clone().for_request(size).boxed());
                 }

@@ -58,7 +58,7 @@ pub(super) enum NotLoggedIn {
 
 /// The login of one connection, the first and later ones.
 #[derive(Debug)]
-pub(super) struct Entrance {
+pub(super) struct SaslAuthenticator {
     login: Login,
     verifier: Arc<Verifier>,
     /// The client's.
@@ -70,7 +70,7 @@ pub(super) struct Entrance {
 
 /// What a client that is logging in has sent.
 #[derive(Debug)]
-enum Heard {
+enum LoginMessage {
     /// ApiVersions, in a version that is served.
     Versions(Checked),
     /// ApiVersions, in one that is not.
@@ -92,7 +92,7 @@ struct ReplyTo {
     correlation_id: i32,
 }
 
-impl Entrance {
+impl SaslAuthenticator {
     pub(super) fn new(
         verifier: Arc<Verifier>,
         address: IpAddr,
@@ -158,7 +158,7 @@ impl Entrance {
         V: Future<Output = Result<Option<Answer>, Refused>>,
     {
         let largest = self.verifier.settings().max_receive_bytes;
-        let mut read = first.map(Heard::request).transpose()?;
+        let mut read = first.map(LoginMessage::request).transpose()?;
         loop {
             let heard = match read.take() {
                 Some(heard) => heard,
@@ -170,7 +170,7 @@ impl Entrance {
                     });
                     let frame = frames.next().await.ok_or(NotLoggedIn::Left)??.bytes;
                     metrics::counter!(metric_names::BYTES_IN).increment(frame.len() as u64 + 4);
-                    Heard::frame(frame, framing)?
+                    LoginMessage::frame(frame, framing)?
                 }
             };
             let step = self.step(heard.message()).await;
@@ -178,7 +178,7 @@ impl Entrance {
                 self.verifier.delay_refusal(self.address).await;
             }
             let answer = match (heard, &step) {
-                (Heard::Versions(checked), Ok(_)) => versions(checked).await?,
+                (LoginMessage::Versions(checked), Ok(_)) => versions(checked).await?,
                 (heard, step) => heard
                     .answer(self.verifier.settings(), step)
                     .map_err(Refused::from)?,
@@ -213,7 +213,7 @@ impl Entrance {
     }
 }
 
-impl Heard {
+impl LoginMessage {
     fn frame(frame: Bytes, framing: Framing) -> Result<Self, Refused> {
         if framing == Framing::Bare {
             return Ok(Self::Bare(frame));

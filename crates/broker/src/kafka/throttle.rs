@@ -15,14 +15,14 @@ const HEADER: usize = 8;
 
 /// The request that is answered.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Answered {
+pub(super) struct ThrottledRequest {
     pub(super) api: ApiKey,
     pub(super) version: i16,
     pub(super) correlation_id: i32,
 }
 
 /// Writes into an answer how long its client waits. One that is held back gives way to an empty one.
-pub(super) fn tell(answered: Answered, answer: Answer, given: Given) -> Result<Answer, EncodeError> {
+pub(super) fn tell(answered: ThrottledRequest, answer: Answer, given: Given) -> Result<Answer, EncodeError> {
     let answer = match given {
         Given::Now(wait) if wait.is_zero() => return Ok(answer),
         Given::Now(_) => answer,
@@ -55,8 +55,8 @@ fn milliseconds(wait: Duration) -> i32 {
 }
 
 /// Here the time comes after everything else.
-fn tell_producer(answered: Answered, answer: Answer, wait_ms: i32) -> Result<Answer, EncodeError> {
-    let Answered {
+fn tell_producer(answered: ThrottledRequest, answer: Answer, wait_ms: i32) -> Result<Answer, EncodeError> {
+    let ThrottledRequest {
         version,
         correlation_id,
         ..
@@ -115,7 +115,7 @@ mod tests {
 
     fn told<M: Encodable + HeaderVersion>(api: ApiKey, version: i16, without: &M, with: &M) -> Option<()> {
         let encoded = |message: &M| encode(7, version, M::header_version(version), message).ok();
-        let answered = Answered {
+        let answered = ThrottledRequest {
             api,
             version,
             correlation_id: 7,
@@ -226,7 +226,7 @@ mod tests {
             1,
             &FetchResponse::default().with_responses(vec![FetchableTopicResponse::default()]),
         );
-        let answered = Answered {
+        let answered = ThrottledRequest {
             api: ApiKey::Fetch,
             version: 12,
             correlation_id: 7,

@@ -18,7 +18,7 @@ use crate::{
 
 /// The properties of a produce request that determine which batches are accepted.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Producing {
+pub(crate) struct AppendOptions {
     pub(crate) acks: Acks,
     /// Whether the client knows of Zstandard (KIP-110).
     pub(crate) zstd: bool,
@@ -30,14 +30,14 @@ pub(crate) struct Producing {
 
 /// Why a batch was not appended, or not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct AppendError {
     pub(crate) error: ErrorCode,
     pub(crate) message: String,
     /// Errors of individual records (KIP-467), by index in the batch.
     pub(crate) faults: Vec<(i32, String)>,
 }
 
-impl Refusal {
+impl AppendError {
     pub(crate) fn new(error: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             error,
@@ -47,20 +47,20 @@ impl Refusal {
     }
 }
 
-impl From<PartitionAppendError> for Refusal {
+impl From<PartitionAppendError> for AppendError {
     fn from(refused: PartitionAppendError) -> Self {
         Self::new(refused.code(), refused.to_string())
     }
 }
 
-impl From<DiskFullError> for Refusal {
+impl From<DiskFullError> for AppendError {
     fn from(full: DiskFullError) -> Self {
         // Clients refresh their metadata and retry. Leadership may move to another broker soon.
         Self::new(ErrorCode::KafkaStorageError, full.to_string())
     }
 }
 
-impl From<RecordError> for Refusal {
+impl From<RecordError> for AppendError {
     fn from(error: RecordError) -> Self {
         let faults = error.record_faults().iter();
         Self {
@@ -75,7 +75,7 @@ impl From<RecordError> for Refusal {
 
 /// A validated batch and its target partition.
 #[derive(Debug)]
-pub(crate) struct Judged {
+pub(crate) struct ValidatedBatch {
     replica: Arc<Partition>,
     append: ProduceAppend,
     /// The size of the batch as the producer sent it.
@@ -83,7 +83,7 @@ pub(crate) struct Judged {
     record_count: i32,
 }
 
-impl Judged {
+impl ValidatedBatch {
     /// Queues the batch. Appends are made in the order of these calls.
     pub(crate) fn append(self, permit: Permit) -> AppendTicket {
         metrics::counter!(metric_names::TOPIC_BYTES_IN).increment(self.bytes);
@@ -114,8 +114,8 @@ pub(crate) async fn begin(
     topic: &Topic,
     partition: PartitionIndex,
     batches: Option<Bytes>,
-    producing: Producing,
-) -> Result<AppendTicket, Refusal> {
+    producing: AppendOptions,
+) -> Result<AppendTicket, AppendError> {
     let judged = judge(broker, image, topic, partition, batches, producing).await?;
     Ok(judged.append(Permit::Inside))
 }
@@ -127,16 +127,16 @@ pub(crate) async fn judge(
     topic: &Topic,
     partition: PartitionIndex,
     batches: Option<Bytes>,
-    producing: Producing,
-) -> Result<Judged, Refusal> {
+    producing: AppendOptions,
+) -> Result<ValidatedBatch, AppendError> {
     if topic.name.is_internal() && !producing.internal_topics {
         let why = format!("Cannot append to internal topic {}", topic.name);
-        return Err(Refusal::new(ErrorCode::InvalidTopicException, why));
+        return Err(AppendError::new(ErrorCode::InvalidTopicException, why));
     }
     let replica = broker
         .replicas
         .partition(TopicPartition::new(topic.id, partition))
-        .map_err(|error| Refusal::new(error, format!("{error}: {}-{partition}", topic.name)))?;
+        .map_err(|error| AppendError::new(error, format!("{error}: {}-{partition}", topic.name)))?;
     // These checks precede record validation: see `check_produce`.
     replica.check_produce(producing.acks)?;
     replica.check_room()?;
@@ -145,14 +145,14 @@ pub(crate) async fn judge(
         .get(image, &topic.name, &broker.config.node_defaults);
     let rules = rules(broker, producing, &settings);
     let Some(batches) = batches.filter(|batches| !batches.is_empty()) else {
-        return Err(Refusal::new(
+        return Err(AppendError::new(
             ErrorCode::InvalidRecord,
             "the request has no record batch for the partition",
         ));
     };
     let bytes = batches.len() as u64;
     let valid = broker.validator.validate(batches, rules).await?;
-    Ok(Judged {
+    Ok(ValidatedBatch {
         replica,
         append: ProduceAppend {
             batches: valid.batches,
@@ -166,7 +166,7 @@ pub(crate) async fn judge(
 }
 
 /// The validation rules for the topic's records.
-fn rules(broker: &BrokerContext, producing: Producing, settings: &TopicSettings) -> RecordRules {
+fn rules(broker: &BrokerContext, producing: AppendOptions, settings: &TopicSettings) -> RecordRules {
     let millis = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
     RecordRules {
         max_message_bytes: settings.max_message_bytes as usize,

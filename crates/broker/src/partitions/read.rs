@@ -82,7 +82,7 @@ pub(crate) async fn read(
     } else {
         Vec::new()
     };
-    let mut gathering = Gathering::new(wanted, max_bytes, limits.isolation, memory);
+    let mut gathering = FetchAccumulator::new(wanted, max_bytes, limits.isolation, memory);
     gathering.read_all().await;
     if let Some(until) = wait_until {
         while !gathering.urgent && gathering.ready() < min_bytes {
@@ -101,7 +101,7 @@ pub(crate) async fn read(
     }
     drop(listening);
     if gathering.stale {
-        gathering = Gathering::new(wanted, max_bytes, limits.isolation, memory);
+        gathering = FetchAccumulator::new(wanted, max_bytes, limits.isolation, memory);
         gathering.read_all().await;
     }
     let found: Vec<_> = gathering.parts.into_iter().map(|part| part.found).collect();
@@ -144,7 +144,7 @@ impl ProgressListener for Wake {
 }
 
 /// The results accumulated by one fetch.
-struct Gathering<'a> {
+struct FetchAccumulator<'a> {
     wanted: &'a [Wanted],
     parts: Vec<Part>,
     max_bytes: usize,
@@ -169,7 +169,7 @@ struct Part {
     full: bool,
 }
 
-impl<'a> Gathering<'a> {
+impl<'a> FetchAccumulator<'a> {
     fn new(wanted: &'a [Wanted], max_bytes: usize, isolation: Isolation, memory: &'a ClientMemory) -> Self {
         Self {
             wanted,

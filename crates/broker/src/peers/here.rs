@@ -10,7 +10,7 @@ use super::{Appended, PartitionRead};
 use crate::{
     context::BrokerContext,
     partitions::{
-        append::{self, Producing, Refusal},
+        append::{self, AppendOptions, AppendError},
         read::{self, Limits, ReadFrom, Wanted},
     },
 };
@@ -22,15 +22,15 @@ pub(super) async fn append(
     batch: Bytes,
     acks: Acks,
     deadline: Instant,
-) -> Result<Appended, Refusal> {
+) -> Result<Appended, AppendError> {
     let image = broker.images.current();
     let topic = image.topics.get(&tp.topic_id).ok_or_else(|| {
-        Refusal::new(
+        AppendError::new(
             ErrorCode::UnknownTopicId,
             format!("broker {} does not know the topic", broker.config.node_id),
         )
     })?;
-    let producing = Producing {
+    let producing = AppendOptions {
         acks,
         zstd: true,
         internal_topics: false,

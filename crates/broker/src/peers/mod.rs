@@ -25,7 +25,7 @@ use tonic::{Code, Status};
 
 use crate::{
     context::BrokerContext,
-    partitions::{append::Refusal, read::Limits},
+    partitions::{append::AppendError, read::Limits},
 };
 
 pub(crate) use connections::Peers;
@@ -74,7 +74,7 @@ impl Relay {
         batch: Bytes,
         acks: Acks,
         deadline: Instant,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<Appended, AppendError> {
         if leader == self.broker.config.node_id {
             return here::append(&self.broker, tp, batch, acks, deadline).await;
         }
@@ -95,7 +95,7 @@ impl Relay {
         match timeout_at(deadline + MARGIN, peer.append(request)).await {
             Ok(Ok(reply)) => wire::appended(reply.into_inner()),
             Ok(Err(status)) => Err(unreached(leader, &status)),
-            Err(_) => Err(Refusal::new(
+            Err(_) => Err(AppendError::new(
                 ErrorCode::RequestTimedOut,
                 format!("broker {leader} did not answer in time"),
             )),
@@ -143,8 +143,8 @@ impl Relay {
     }
 }
 
-fn unreached(broker: BrokerId, status: &Status) -> Refusal {
-    Refusal::new(
+fn unreached(broker: BrokerId, status: &Status) -> AppendError {
+    AppendError::new(
         ErrorCode::NetworkException,
         format!("broker {broker}: {}", status.message()),
     )

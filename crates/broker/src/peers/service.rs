@@ -19,7 +19,7 @@ use super::{PartitionRead, here, transactions, wire};
 use crate::{
     context::BrokerContext,
     identity::NodeIdentity,
-    partitions::{append::Refusal, read::Limits},
+    partitions::{append::AppendError, read::Limits},
     service::{Caller, Service},
 };
 
@@ -178,7 +178,7 @@ impl Relay for RelayService {
     }
 }
 
-fn refused(refusal: Refusal) -> RelayAppendReply {
+fn refused(refusal: AppendError) -> RelayAppendReply {
     RelayAppendReply {
         error: Some(wire::kafka_error(refusal.error, refusal.message)),
         faults: refusal.faults.into_iter().map(wire::fault_to_wire).collect(),

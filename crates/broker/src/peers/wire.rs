@@ -9,7 +9,7 @@ use protocol::{ErrorCode, LeaderEpoch, Offset, ProducerId};
 use replication::{AbortedTransaction, Acks, EpochEnd, FetchedRecords, Isolation};
 
 use super::{Appended, PartitionRead};
-use crate::partitions::append::Refusal;
+use crate::partitions::append::AppendError;
 
 pub(crate) fn kafka_error(code: ErrorCode, message: impl Into<String>) -> KafkaError {
     KafkaError {
@@ -60,13 +60,13 @@ pub(super) fn fault_to_wire((index, message): (i32, String)) -> RelayRecordFault
     RelayRecordFault { index, message }
 }
 
-pub(super) fn appended(reply: RelayAppendReply) -> Result<Appended, Refusal> {
+pub(super) fn appended(reply: RelayAppendReply) -> Result<Appended, AppendError> {
     match reply.error {
         None => Ok(Appended {
             base_offset: Offset(reply.base_offset),
             log_append_time: reply.log_append_time_ms,
         }),
-        Some(error) => Err(Refusal {
+        Some(error) => Err(AppendError {
             error: code_of(&error),
             message: error.message,
             faults: reply

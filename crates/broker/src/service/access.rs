@@ -26,12 +26,12 @@ const MOST_NAMES: usize = 100;
 #[derive(Clone, Debug)]
 pub(crate) struct Service {
     broker: Arc<BrokerContext>,
-    judge: Judge,
+    judge: CallerAuthorizer,
 }
 
 /// The authorizer, if configured, and the caller that it checks.
 #[derive(Clone, Debug)]
-struct Judge {
+struct CallerAuthorizer {
     authorizer: Option<Arc<Authorizer>>,
     caller: Caller,
     /// Receives the denied permission, for the error response.
@@ -73,7 +73,7 @@ impl Deref for Allowed<'_> {
 impl Service {
     pub(crate) fn new(broker: Arc<BrokerContext>, caller: Caller) -> Self {
         let authorizer = broker.config.authorizer.clone();
-        let judge = Judge {
+        let judge = CallerAuthorizer {
             authorizer,
             caller,
             told: None,
@@ -166,7 +166,7 @@ impl Service {
     }
 }
 
-impl Judge {
+impl CallerAuthorizer {
     fn authorize(
         &self,
         image: &ClusterImage,
@@ -234,7 +234,7 @@ const fn refusal(resource_type: ResourceType) -> ErrorCode {
 #[derive(Clone, Debug)]
 pub(crate) struct View {
     image: Arc<ClusterImage>,
-    judge: Judge,
+    judge: CallerAuthorizer,
 }
 
 impl View {
@@ -371,9 +371,9 @@ impl View {
         let caller = Caller {
             connection: Arc::new(connection),
             client_id: kafka_protocol::protocol::StrBytes::default(),
-            hasty: super::Hasty::Refused,
+            hasty: super::QuotaViolationPolicy::Refused,
         };
-        let judge = Judge {
+        let judge = CallerAuthorizer {
             authorizer: None,
             caller,
             told: None,

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::Service;
 use super::access::Grant;
-use crate::partitions::append::Refusal;
+use crate::partitions::append::AppendError;
 use crate::partitions::read::Limits;
 use crate::peers::{Appended, PartitionRead, Relay};
 use crate::records::Validator;
@@ -28,7 +28,7 @@ impl Service {
         batch: Bytes,
         acks: Acks,
         deadline: Instant,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<Appended, AppendError> {
         let relay = Relay::new(Arc::clone(self.broker(grant)));
         relay.append(leader, tp, batch, acks, deadline).await
     }

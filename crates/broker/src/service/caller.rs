@@ -23,12 +23,12 @@ pub(crate) struct Caller {
     /// The unauthenticated client id, or empty if the client sent none.
     pub(crate) client_id: StrBytes,
     /// How its mutations are handled while it exceeds its quota.
-    pub(crate) hasty: Hasty,
+    pub(crate) hasty: QuotaViolationPolicy,
 }
 
 /// How to handle mutations from a client that exceeds its controller mutation quota (KIP-599).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hasty {
+pub(crate) enum QuotaViolationPolicy {
     /// Reject them with `THROTTLING_QUOTA_EXCEEDED`.
     Refused,
     /// Apply them and then throttle the client, whose request version predates that error.
@@ -70,7 +70,7 @@ impl Caller {
                     .map_or_else(|| Identity::Client(principal(request)), Identity::Broker),
             }),
             client_id: StrBytes::from_string(program.to_owned()),
-            hasty: Hasty::Refused,
+            hasty: QuotaViolationPolicy::Refused,
         }
     }
 
@@ -83,7 +83,7 @@ impl Caller {
                 identity: Identity::Broker(id),
             }),
             client_id: StrBytes::default(),
-            hasty: Hasty::Refused,
+            hasty: QuotaViolationPolicy::Refused,
         }
     }
 }
@@ -142,7 +142,7 @@ mod tests {
         let caller = |client_id: &'static str| Caller {
             connection: Arc::new(connection.clone()),
             client_id: StrBytes::from_static_str(client_id),
-            hasty: Hasty::Refused,
+            hasty: QuotaViolationPolicy::Refused,
         };
         assert_eq!(
             caller("").to_string(),

@@ -22,7 +22,7 @@ use security::acl::Operation;
 use tokio::time::Instant;
 
 use super::access::{Grant, View};
-use super::{Hasty, Service, TopicRef};
+use super::{QuotaViolationPolicy, Service, TopicRef};
 use crate::controller_client::ControllerError;
 use crate::peers::kafka_error;
 
@@ -66,7 +66,7 @@ fn of_item(code: ErrorCode) -> KafkaError {
 impl Service {
     /// Refuses the change of a caller that has made too many partitions, or deleted them (KIP-599).
     fn refuse_haste(&self, change: ApiKey) -> Changed<()> {
-        if self.caller().hasty == Hasty::Delayed {
+        if self.caller().hasty == QuotaViolationPolicy::Delayed {
             return Ok(());
         }
         let debt = self.broker(Grant::FREE).quotas.change_debt(self.caller(), change);

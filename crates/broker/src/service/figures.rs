@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::access::Grant;
-use super::{Reach, Service};
+use super::{ForwardingPolicy, Service};
 use crate::context::BrokerContext;
 use crate::figures::TopicStatsByName;
 
@@ -20,11 +20,11 @@ const PATIENCE: Duration = Duration::from_secs(3);
 impl Service {
     /// Figures of all topics, or of what this broker leads. Whoever shows them asks the view which topics the caller may
     /// see.
-    pub(crate) async fn figures(&self, reach: Reach) -> Arc<TopicStatsByName> {
+    pub(crate) async fn figures(&self, reach: ForwardingPolicy) -> Arc<TopicStatsByName> {
         let broker = self.broker(Grant::FREE);
         match reach {
-            Reach::Here => broker.figures.here.get(async { measure_here(broker) }).await,
-            Reach::Cluster => broker.figures.everywhere.get(gather(broker)).await,
+            ForwardingPolicy::Here => broker.figures.here.get(async { measure_here(broker) }).await,
+            ForwardingPolicy::Cluster => broker.figures.everywhere.get(gather(broker)).await,
         }
     }
 

@@ -39,7 +39,7 @@ mod transaction_views;
 mod transactions;
 
 pub(crate) use access::{Allowed, Grant, Nodes, Service, View};
-pub(crate) use caller::{Caller, ClientConnection, Hasty, INTERNAL_PORT, Identity};
+pub(crate) use caller::{Caller, ClientConnection, QuotaViolationPolicy, INTERNAL_PORT, Identity};
 use changes::not_allowed;
 pub(crate) use cluster::NoMetadataYet;
 pub(crate) use configs::NotDescribed;
@@ -53,7 +53,7 @@ pub(crate) use markers::WrittenMarker;
 pub(crate) use missing_right::MissingRight;
 pub(crate) use offset_search::{FoundOffset, OffsetAt};
 pub(crate) use partition_offsets::Leaders;
-pub(crate) use produce::{ProduceOptions, Produced, ProducerTransaction, Turns};
+pub(crate) use produce::{ProduceOptions, Produced, ProducerTransaction, YieldBudget};
 pub(crate) use quotas::{OtherParts, QuotaFilter, QuotaPart};
-pub(crate) use reach::Reach;
+pub(crate) use reach::ForwardingPolicy;
 pub(crate) use topic_ref::TopicRef;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use super::access::Grant;
-use super::{Reach, Service};
+use super::{ForwardingPolicy, Service};
 use crate::context::BrokerContext;
 use crate::peers::{code_of, kafka_error};
 use first_record::first_record;
@@ -30,7 +30,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 impl Service {
     /// Answers each query, by its partition's leader.
-    pub(crate) async fn find_offsets(&self, queries: Vec<OffsetQuery>, reach: Reach) -> Vec<OffsetAnswer> {
+    pub(crate) async fn find_offsets(&self, queries: Vec<OffsetQuery>, reach: ForwardingPolicy) -> Vec<OffsetAnswer> {
         let view = self.view();
         let refused: Vec<Option<ErrorCode>> = queries
             .iter()
@@ -58,13 +58,13 @@ pub(crate) struct Leaders<'a>(pub(crate) &'a BrokerContext);
 
 impl Leaders<'_> {
     /// Answers each query, by its partition's leader.
-    pub(crate) async fn find_offsets(self, queries: Vec<OffsetQuery>, reach: Reach) -> Vec<OffsetAnswer> {
+    pub(crate) async fn find_offsets(self, queries: Vec<OffsetQuery>, reach: ForwardingPolicy) -> Vec<OffsetAnswer> {
         let deadline = Instant::now() + PATIENCE;
         let mut answers = vec![None; queries.len()];
         loop {
             self.ask_leaders(&queries, &mut answers, reach, deadline).await;
             let unsettled = |answer: &Option<OffsetAnswer>| answer.as_ref().is_none_or(asks_again);
-            if reach == Reach::Here || Instant::now() >= deadline || !answers.iter().any(unsettled) {
+            if reach == ForwardingPolicy::Here || Instant::now() >= deadline || !answers.iter().any(unsettled) {
                 break;
             }
             tokio::time::sleep(PAUSE).await;
@@ -83,7 +83,7 @@ impl Leaders<'_> {
         &self,
         queries: &[OffsetQuery],
         answers: &mut [Option<OffsetAnswer>],
-        reach: Reach,
+        reach: ForwardingPolicy,
         deadline: Instant,
     ) {
         let until = deadline.min(Instant::now() + ATTEMPT);
@@ -96,7 +96,7 @@ impl Leaders<'_> {
             }
             answers[at] = Some(match leader(&image, query) {
                 Ok((tp, leader)) if leader == me => self.find_here(tp, query).await,
-                Ok(_) if reach == Reach::Here => failed(
+                Ok(_) if reach == ForwardingPolicy::Here => failed(
                     query,
                     ErrorCode::NotLeaderOrFollower,
                     "this broker does not lead it",

@@ -2,7 +2,7 @@
 
 /// Controls forwarding of a request that needs one particular broker, or a part from every broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum ForwardingPolicy {
     /// This broker finds the responsible brokers and forwards the request to them.
     Cluster,
     /// The request was already forwarded. It is handled locally or fails, which prevents forwarding loops.

@@ -18,13 +18,13 @@ const LOW_THROTTLE: u64 = 1 << 20;
 
 /// What is wrong with a partition, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Trouble {
+pub(super) enum PartitionProblemKind {
     Offline,
     UnderMinIsr,
     UnderReplicated,
 }
 
-impl Trouble {
+impl PartitionProblemKind {
     fn of(image: &ClusterImage, topic: &Topic, partition: &PartitionRegistration) -> Option<Self> {
         let missing = partition.original().iter().any(|id| !partition.isr.contains(id));
         if partition.leader.is_none() {
@@ -106,7 +106,7 @@ impl Affected {
 #[derive(Default)]
 pub(super) struct PartitionProblems {
     pub(super) problems: Vec<HealthProblem>,
-    pub(super) counts: BTreeMap<Trouble, u32>,
+    pub(super) counts: BTreeMap<PartitionProblemKind, u32>,
     /// The brokers whose absence is the only cause of the worst trouble.
     pub(super) blamed: BTreeSet<BrokerId>,
 }
@@ -114,18 +114,18 @@ pub(super) struct PartitionProblems {
 impl PartitionProblems {
     pub(super) fn find(image: &ClusterImage, causes: &Causes<'_>) -> Self {
         let mut found = Self::default();
-        let mut all_causes: BTreeMap<Trouble, BTreeSet<Cause>> = BTreeMap::new();
+        let mut all_causes: BTreeMap<PartitionProblemKind, BTreeSet<Cause>> = BTreeMap::new();
         for topic in image.topics.values() {
-            let mut troubles: BTreeMap<Trouble, Affected> = BTreeMap::new();
+            let mut troubles: BTreeMap<PartitionProblemKind, Affected> = BTreeMap::new();
             for (index, partition) in &topic.partitions {
-                let Some(trouble) = Trouble::of(image, topic, partition) else {
+                let Some(trouble) = PartitionProblemKind::of(image, topic, partition) else {
                     continue;
                 };
                 *found.counts.entry(trouble).or_default() += 1;
                 let affected = troubles.entry(trouble).or_default();
                 affected.partitions.push(index.get());
                 affected.causes.extend(causes.of(topic, *index, partition));
-                if trouble == Trouble::UnderMinIsr && affected.shortfall.is_none() {
+                if trouble == PartitionProblemKind::UnderMinIsr && affected.shortfall.is_none() {
                     affected.shortfall = Some(shortfall(image, topic, partition));
                 }
             }
@@ -170,7 +170,7 @@ pub(super) fn throttled_moves(image: &ClusterImage, causes: &Causes<'_>) -> Vec<
         low.retain(
             |cause| matches!(cause, Cause::Throttled(throttle) if throttle.bytes_per_second < LOW_THROTTLE),
         );
-        if !low.is_empty() && Trouble::of(image, topic, partition).is_none() {
+        if !low.is_empty() && PartitionProblemKind::of(image, topic, partition).is_none() {
             let affected = topics.entry(topic.name.as_str()).or_default();
             affected.partitions.push(tp.partition.get());
             affected.causes.extend(low);

@@ -24,7 +24,7 @@ use tonic::{Request, Status};
 
 use super::{RecordsService, deadline, isolation, status};
 use crate::peers::code_of;
-use crate::service::{Allowed, Reach, Service, View};
+use crate::service::{Allowed, ForwardingPolicy, Service, View};
 pub(super) use aborted::Aborted;
 pub(super) use ahead::ReadAhead;
 pub(super) use decode::{Undecodable, fetched, open_walk, timestamp};
@@ -154,7 +154,7 @@ pub(super) async fn find(
         return Ok(Vec::new());
     }
     loop {
-        let answers = timeout_at(deadline, service.find_offsets(queries.clone(), Reach::Cluster));
+        let answers = timeout_at(deadline, service.find_offsets(queries.clone(), ForwardingPolicy::Cluster));
         let Ok(answers) = answers.await else {
             let why = "the partitions' leaders did not say in time where they begin and end";
             return Err(status::refused(ErrorCode::RequestTimedOut, why));

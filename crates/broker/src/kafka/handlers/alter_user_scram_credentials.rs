@@ -32,7 +32,7 @@ async fn handle(
     message: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
     let (timeout_ms, deadline) = admin::deadline(admin::USUAL_TIMEOUT_MS);
-    let Wishes { changes, refused } = wishes(message);
+    let CredentialChanges { changes, refused } = wishes(message);
     let users: BTreeSet<String> = changes.iter().map(|change| change.user.clone()).collect();
     let alter = AlterScramCredentialsRequest {
         changes,
@@ -63,13 +63,13 @@ async fn handle(
 
 /// What a request wants, as far as it says so clearly.
 #[derive(Debug, Default)]
-struct Wishes {
+struct CredentialChanges {
     changes: Vec<ScramCredentialRecord>,
     refused: Vec<NamedError>,
 }
 
 /// Kafka changes one credential of a user at a time: who is named twice is refused, for different mechanisms too.
-fn wishes(message: AlterUserScramCredentialsRequest) -> Wishes {
+fn wishes(message: AlterUserScramCredentialsRequest) -> CredentialChanges {
     let deletions = message.deletions.into_iter().map(|deletion| {
         let record = ScramCredentialRecord {
             user: deletion.name.to_string(),
@@ -84,7 +84,7 @@ fn wishes(message: AlterUserScramCredentialsRequest) -> Wishes {
         let of_user = by_user.entry(record.user.clone()).or_default();
         of_user.push((record, refusal));
     }
-    let mut wishes = Wishes::default();
+    let mut wishes = CredentialChanges::default();
     for (name, mut of_user) in by_user {
         let refusal = if of_user.len() > 1 {
             let why = format!("the request names user {name:?} {} times", of_user.len());

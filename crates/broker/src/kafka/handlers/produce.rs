@@ -35,8 +35,8 @@ use crate::{
         refused_batches::Sequences,
         topic_ref::{self, TopicRef},
     },
-    partitions::append::Refusal,
-    service::{ProduceOptions, Produced, ProducerTransaction, Turns},
+    partitions::append::AppendError,
+    service::{ProduceOptions, Produced, ProducerTransaction, YieldBudget},
 };
 
 pub(crate) const API: Api = Api {
@@ -129,7 +129,7 @@ impl Entry {
         })
     }
 
-    fn judged(&mut self, request: &Request, judged: Result<AppendTicket, Refusal>) {
+    fn judged(&mut self, request: &Request, judged: Result<AppendTicket, AppendError>) {
         let queued = judged.and_then(|ticket| ticket.not_queued().map_or(Ok(ticket), |why| Err(why.into())));
         self.state = match queued {
             Ok(ticket) => State::Appending(ticket),
@@ -155,7 +155,7 @@ impl Entry {
     }
 }
 
-fn refuse(request: &Request, batch: Option<Sequences>, refusal: Refusal) -> Outcome {
+fn refuse(request: &Request, batch: Option<Sequences>, refusal: AppendError) -> Outcome {
     let error = batch.map_or(refusal.error, |batch| {
         let mut refused = request.refused_batches.lock();
         refused.refuse(batch, refusal.error, Instant::now())
@@ -223,7 +223,7 @@ fn arrive(request: &Request, topics: Vec<TopicProduceData>) -> Vec<Topic> {
 }
 
 async fn append(request: &Request, topics: &mut [Topic], options: ProduceOptions) {
-    let mut turns = Turns::default();
+    let mut turns = YieldBudget::default();
     for topic in topics {
         for entry in &mut topic.entries {
             if let Some(produced) = entry.produced(&topic.reference) {

@@ -18,7 +18,7 @@ use super::hanging::in_partition;
 use super::{EveryTransaction, PAUSE, asks_again, sentence};
 use crate::coordinators::end_all_here;
 use crate::peers::kafka_error;
-use crate::service::Reach;
+use crate::service::ForwardingPolicy;
 
 /// For how long the markers of an aborted transaction are waited for.
 const MARKED_WITHIN: Duration = Duration::from_secs(30);
@@ -26,15 +26,15 @@ const MARKED_WITHIN: Duration = Duration::from_secs(30);
 type Aborted = Result<(), KafkaError>;
 
 impl EveryTransaction<'_> {
-    /// Answers once the transaction is aborted. With [`Reach::Here`] this broker is the one that can do it, or nobody does.
+    /// Answers once the transaction is aborted. With [`ForwardingPolicy::Here`] this broker is the one that can do it, or nobody does.
     pub(crate) async fn abort(
         self,
         request: AbortTransactionRequest,
-        reach: Reach,
+        reach: ForwardingPolicy,
     ) -> AbortTransactionResponse {
         let aborted = match request.transaction {
             Some(Transaction::TransactionalId(id)) => self.abort_coordinated(&id, reach).await,
-            Some(Transaction::Hanging(place)) if reach == Reach::Here => self.end_here(&place).await,
+            Some(Transaction::Hanging(place)) if reach == ForwardingPolicy::Here => self.end_here(&place).await,
             Some(Transaction::Hanging(place)) => self.abort_hanging(place).await,
             None => Err(kafka_error(
                 ErrorCode::InvalidRequest,
@@ -44,14 +44,14 @@ impl EveryTransaction<'_> {
         AbortTransactionResponse { error: aborted.err() }
     }
 
-    async fn abort_coordinated(self, id: &str, reach: Reach) -> Aborted {
+    async fn abort_coordinated(self, id: &str, reach: ForwardingPolicy) -> Aborted {
         let deadline = Instant::now() + MARKED_WITHIN;
         loop {
             let aborted = match self.coordinator_of_transaction(id) {
                 Ok(coordinator) if coordinator == self.0.config.node_id => {
                     self.abort_as_coordinator(id, deadline).await
                 }
-                Ok(_) if reach == Reach::Here => Err(sentence(ErrorCode::NotCoordinator, id)),
+                Ok(_) if reach == ForwardingPolicy::Here => Err(sentence(ErrorCode::NotCoordinator, id)),
                 Ok(coordinator) => {
                     let transaction = Transaction::TransactionalId(id.to_owned());
                     self.pass_on(coordinator, transaction).await
@@ -59,7 +59,7 @@ impl EveryTransaction<'_> {
                 Err(error) => Err(error),
             };
             match aborted {
-                Err(error) if reach == Reach::Cluster && asks_again(&error) && Instant::now() < deadline => {
+                Err(error) if reach == ForwardingPolicy::Cluster && asks_again(&error) && Instant::now() < deadline => {
                     sleep(PAUSE).await;
                 }
                 aborted => return aborted,

@@ -11,15 +11,15 @@ use tonic::Response;
 use super::{ANSWER, EveryTransaction, PATIENCE, PAUSE, asks_again, sentence};
 use crate::coordinators::transaction_located_in;
 use crate::peers::kafka_error;
-use crate::service::Reach;
+use crate::service::ForwardingPolicy;
 
 impl EveryTransaction<'_> {
-    /// Has the id's coordinator answer; with [`Reach::Here`] this broker is it, or nobody answers.
-    pub(crate) async fn describe(self, transactional_id: &str, reach: Reach) -> DescribeTransactionResponse {
+    /// Has the id's coordinator answer; with [`ForwardingPolicy::Here`] this broker is it, or nobody answers.
+    pub(crate) async fn describe(self, transactional_id: &str, reach: ForwardingPolicy) -> DescribeTransactionResponse {
         let deadline = Instant::now() + PATIENCE;
         loop {
             match self.describe_once(transactional_id, reach).await {
-                Err(error) if reach == Reach::Cluster && asks_again(&error) && Instant::now() < deadline => {
+                Err(error) if reach == ForwardingPolicy::Cluster && asks_again(&error) && Instant::now() < deadline => {
                     sleep(PAUSE).await;
                 }
                 Err(error) => {
@@ -36,7 +36,7 @@ impl EveryTransaction<'_> {
     async fn describe_once(
         self,
         transactional_id: &str,
-        reach: Reach,
+        reach: ForwardingPolicy,
     ) -> Result<DescribeTransactionResponse, KafkaError> {
         let coordinator = self.coordinator_of_transaction(transactional_id)?;
         if coordinator == self.0.config.node_id {
@@ -45,7 +45,7 @@ impl EveryTransaction<'_> {
                 .map(|view| to_wire(coordinator, &view))
                 .map_err(|error| sentence(error, transactional_id));
         }
-        if reach == Reach::Here {
+        if reach == ForwardingPolicy::Here {
             return Err(sentence(ErrorCode::NotCoordinator, transactional_id));
         }
         let request = DescribeTransactionRequest {

@@ -15,7 +15,7 @@ use protocol::grpc::v1::{
 use tonic::Response;
 
 use super::{ANSWER, Confirmation, EveryTransaction};
-use crate::service::Reach;
+use crate::service::ForwardingPolicy;
 
 /// By so much a transaction may outlast the longest timeout: coordinators look for them now and then, and markers
 /// take their time.
@@ -36,13 +36,13 @@ pub(super) struct Open {
 }
 
 impl EveryTransaction<'_> {
-    /// Transactions that nobody will end. With [`Reach::Here`], what is open where this broker leads, whoever knows of it.
+    /// Transactions that nobody will end. With [`ForwardingPolicy::Here`], what is open where this broker leads, whoever knows of it.
     pub(crate) async fn find_hanging(
         self,
         request: FindHangingTransactionsRequest,
-        reach: Reach,
+        reach: ForwardingPolicy,
     ) -> FindHangingTransactionsResponse {
-        if reach == Reach::Here {
+        if reach == ForwardingPolicy::Here {
             return FindHangingTransactionsResponse {
                 transactions: self.open_here(&request),
                 unavailable: Vec::new(),
@@ -172,7 +172,7 @@ impl EveryTransaction<'_> {
             states: Vec::new(),
             producer_ids,
         };
-        let listed = self.list(request, Reach::Cluster, Confirmation::Controller).await;
+        let listed = self.list(request, ForwardingPolicy::Cluster, Confirmation::Controller).await;
         let listed = listed.map_err(|status| vec![status.message().to_owned()])?;
         if !listed.unavailable.is_empty() {
             return Err(listed.unavailable);
@@ -180,7 +180,7 @@ impl EveryTransaction<'_> {
         let mut known = Known::new();
         for listed in listed.transactions {
             let id = listed.transactional_id;
-            let described = self.describe(&id, Reach::Cluster).await;
+            let described = self.describe(&id, ForwardingPolicy::Cluster).await;
             if let Some(error) = described.error.filter(|error| error.code != 0) {
                 return Err(vec![format!("transactional id {id}: {}", error.message)]);
             }

@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 use super::{ANSWER, EveryTransaction, PATIENCE, PAUSE, coordinators};
 use crate::controller_client::MetadataUnconfirmed;
 use crate::coordinators::transactions_served;
-use crate::service::Reach;
+use crate::service::ForwardingPolicy;
 use crate::session::ImageStore;
 
 /// The header by which a broker passes [`Confirmation::Heartbeats`] on to another. Older brokers ignore it.
@@ -29,8 +29,8 @@ pub(crate) enum Confirmation {
 
 impl Confirmation {
     /// What the sender of a request needs.
-    pub(crate) fn of_request(reach: Reach, headers: &MetadataMap) -> Self {
-        if reach == Reach::Here && !headers.contains_key(HEARTBEATS_SUFFICE) {
+    pub(crate) fn of_request(reach: ForwardingPolicy, headers: &MetadataMap) -> Self {
+        if reach == ForwardingPolicy::Here && !headers.contains_key(HEARTBEATS_SUFFICE) {
             Self::Controller
         } else {
             Self::Heartbeats
@@ -59,11 +59,11 @@ impl EveryTransaction<'_> {
     pub(crate) async fn list(
         self,
         request: ListTransactionsRequest,
-        reach: Reach,
+        reach: ForwardingPolicy,
         confirmation: Confirmation,
     ) -> Result<ListTransactionsResponse, Status> {
         let filter = filter(&request)?;
-        if reach == Reach::Here {
+        if reach == ForwardingPolicy::Here {
             return Ok(self.list_transactions_here(filter, confirmation).await);
         }
         if transactions_served(&self.0.images.current()).is_err() {
@@ -239,7 +239,7 @@ mod tests {
         for confirmation in [Confirmation::Controller, Confirmation::Heartbeats] {
             let passed_on = confirmation.pass_on(());
             assert_eq!(
-                Confirmation::of_request(Reach::Here, passed_on.metadata()),
+                Confirmation::of_request(ForwardingPolicy::Here, passed_on.metadata()),
                 confirmation
             );
         }

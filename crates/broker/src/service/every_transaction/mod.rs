@@ -22,7 +22,7 @@ use security::acl::Operation;
 use tonic::Status;
 
 pub(crate) use self::list::Confirmation;
-use super::{Reach, Service};
+use super::{ForwardingPolicy, Service};
 use crate::context::BrokerContext;
 use crate::peers::kafka_error;
 
@@ -42,7 +42,7 @@ impl Service {
     pub(crate) async fn list_every_transaction(
         &self,
         request: ListTransactionsRequest,
-        reach: Reach,
+        reach: ForwardingPolicy,
         confirmation: Confirmation,
     ) -> Result<ListTransactionsResponse, Status> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
@@ -52,7 +52,7 @@ impl Service {
     }
 
     /// One transactional id, from its coordinator.
-    pub(crate) async fn find_transaction(&self, id: &str, reach: Reach) -> DescribeTransactionResponse {
+    pub(crate) async fn find_transaction(&self, id: &str, reach: ForwardingPolicy) -> DescribeTransactionResponse {
         match self.authorize_transactional_id(Operation::Describe, id) {
             Ok(grant) => {
                 let mut described = EveryTransaction(self.broker(grant)).describe(id, reach).await;
@@ -69,11 +69,11 @@ impl Service {
         }
     }
 
-    /// Transactions that nobody will end. With [`Reach::Here`], what is open where this broker leads, whoever knows of it.
+    /// Transactions that nobody will end. With [`ForwardingPolicy::Here`], what is open where this broker leads, whoever knows of it.
     pub(crate) async fn find_hanging_transactions(
         &self,
         request: FindHangingTransactionsRequest,
-        reach: Reach,
+        reach: ForwardingPolicy,
     ) -> Result<FindHangingTransactionsResponse, Status> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
         let found = EveryTransaction(self.broker(grant)).find_hanging(request, reach);
@@ -84,7 +84,7 @@ impl Service {
     pub(crate) async fn abort_transaction(
         &self,
         request: AbortTransactionRequest,
-        reach: Reach,
+        reach: ForwardingPolicy,
     ) -> AbortTransactionResponse {
         let grant = match self.authorize_cluster(Operation::Alter) {
             Ok(grant) => grant,

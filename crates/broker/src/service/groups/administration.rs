@@ -16,7 +16,7 @@ use tonic::Status;
 use super::PAUSE;
 use super::search::{Attempts, Coordinator, Search};
 use crate::peers::kafka_error;
-use crate::service::{Reach, Service};
+use crate::service::{ForwardingPolicy, Service};
 
 /// How long a coordinator is looked for, and waited for while it loads.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -26,14 +26,14 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const ANSWER: Duration = Duration::from_secs(30);
 
 /// Answers that may carry an error of the whole call.
-pub(super) trait GroupAnswer: Default + Send {
+pub(super) trait GroupAdminResponse: Default + Send {
     fn error(&self) -> Option<&KafkaError>;
     fn failed(error: KafkaError) -> Self;
 }
 
 macro_rules! group_answers {
     ($($answer:ty),*) => {$(
-        impl GroupAnswer for $answer {
+        impl GroupAdminResponse for $answer {
             fn error(&self) -> Option<&KafkaError> {
                 self.error.as_ref()
             }
@@ -66,7 +66,7 @@ pub(super) enum Effect {
 /// One call about one group.
 pub(super) trait GroupCall: Send + Sync {
     /// What it is answered.
-    type Answer: GroupAnswer;
+    type Answer: GroupAdminResponse;
     /// An error that, after an attempt that was not answered, says that this attempt did it.
     const DONE_BEFORE: Option<ErrorCode> = None;
 
@@ -88,7 +88,7 @@ pub(super) trait GroupCall: Send + Sync {
 
 impl Service {
     /// Has the group's coordinator answer.
-    pub(super) async fn administer<C: GroupCall>(&self, call: C, reach: Reach) -> C::Answer {
+    pub(super) async fn administer<C: GroupCall>(&self, call: C, reach: ForwardingPolicy) -> C::Answer {
         let search = Search {
             reach,
             until: Instant::now() + PATIENCE,
@@ -99,22 +99,22 @@ impl Service {
         if let Err(refused) = self.authorize_group(call.right(), &group) {
             return C::Answer::failed(kafka_error(refused, "not authorized"));
         }
-        let administering = Administering {
+        let administering = GroupAdminAttempts {
             service: self,
-            verdicts: Verdicts::new(call.effect(), C::DONE_BEFORE),
+            verdicts: RetryState::new(call.effect(), C::DONE_BEFORE),
             call,
         };
         self.at_coordinator(&group, search, administering).await
     }
 }
 
-struct Administering<'a, C> {
+struct GroupAdminAttempts<'a, C> {
     service: &'a Service,
     call: C,
-    verdicts: Verdicts,
+    verdicts: RetryState,
 }
 
-impl<C: GroupCall> Attempts for Administering<'_, C> {
+impl<C: GroupCall> Attempts for GroupAdminAttempts<'_, C> {
     type Answer = C::Answer;
 
     async fn ask(&mut self, coordinator: Coordinator) -> C::Answer {
@@ -165,14 +165,14 @@ pub(super) fn lost_its_group(code: i16) -> Option<&'static str> {
 
 /// What comes of the attempts at one call.
 #[derive(Debug)]
-struct Verdicts {
+struct RetryState {
     effect: Effect,
     done_before: Option<ErrorCode>,
     /// Of an attempt that may have done it.
     unknown: Option<KafkaError>,
 }
 
-impl Verdicts {
+impl RetryState {
     fn new(effect: Effect, done_before: Option<ErrorCode>) -> Self {
         Self {
             effect,
@@ -183,7 +183,7 @@ impl Verdicts {
 
     /// What the call is answered after an attempt that brought this; `None`: another attempt is made, as
     /// long as this was not to be the `last`.
-    fn judge<A: GroupAnswer>(&mut self, answer: A, last: bool) -> Option<A> {
+    fn judge<A: GroupAdminResponse>(&mut self, answer: A, last: bool) -> Option<A> {
         let Some(error) = answer.error().filter(|error| error.code != 0) else {
             return Some(answer);
         };
@@ -226,7 +226,7 @@ mod tests {
     }
 
     fn after(effect: Effect, answers: &[ErrorCode], last: bool) -> Option<i16> {
-        let mut verdicts = Verdicts::new(effect, Some(ErrorCode::GroupIdNotFound));
+        let mut verdicts = RetryState::new(effect, Some(ErrorCode::GroupIdNotFound));
         let (end, before) = answers.split_last().expect("an answer");
         for &answer in before {
             assert_eq!(verdicts.judge(failed(answer), false), None, "{answer:?}");
@@ -288,7 +288,7 @@ mod tests {
         // It is deleted, as was asked.
         let answers = [RequestTimedOut, ErrorCode::GroupIdNotFound];
         assert_eq!(after(Effect::Repeatable, &answers, true), Some(0));
-        let mut verdicts = Verdicts::new(Effect::Repeatable, None);
+        let mut verdicts = RetryState::new(Effect::Repeatable, None);
         assert_eq!(verdicts.judge(failed(RequestTimedOut), false), None);
         assert_eq!(code(verdicts.judge(AdminGroupResult::default(), false)), Some(0));
     }

@@ -16,9 +16,9 @@ use protocol::grpc::v1::{
 use security::acl::Operation;
 use tonic::{Response, Status};
 
-use super::administration::{Effect, GroupAnswer as _, GroupCall};
+use super::administration::{Effect, GroupAdminResponse as _, GroupCall};
 use super::{assignment, consumer, group_error};
-use crate::service::{Reach, Service};
+use crate::service::{ForwardingPolicy, Service};
 use coordinator::group::{GroupReply, GroupRequest};
 
 /// Describes a group.
@@ -189,8 +189,8 @@ impl Service {
         let starts = uncommitted.map(|offset| query(offset, At::Earliest(EarliestOffset {})));
         let (ends, starts) = (ends.collect(), starts.collect());
         let (ends, starts) = tokio::join!(
-            self.find_offsets(ends, Reach::Cluster),
-            self.find_offsets(starts, Reach::Cluster),
+            self.find_offsets(ends, ForwardingPolicy::Cluster),
+            self.find_offsets(starts, ForwardingPolicy::Cluster),
         );
         let mut starts = starts.into_iter();
         for (offset, end) in offsets.iter_mut().zip(ends) {

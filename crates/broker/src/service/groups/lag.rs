@@ -5,12 +5,12 @@ use protocol::grpc::v1::{DescribeGroupLagRequest, DescribeGroupLagResponse, LagS
 use security::acl::Operation;
 use tonic::{Code, Response, Status};
 
-use super::administration::{Effect, GroupAnswer as _, GroupCall};
+use super::administration::{Effect, GroupAdminResponse as _, GroupCall};
 use super::group_error;
 use crate::peers::admin::PeerAdmin;
 use crate::peers::kafka_error;
 use crate::service::access::Grant;
-use crate::service::{Reach, Service};
+use crate::service::{ForwardingPolicy, Service};
 
 struct DescribeLag(DescribeGroupLagRequest);
 
@@ -64,7 +64,7 @@ impl Service {
     pub(crate) async fn describe_group_lag(
         &self,
         request: DescribeGroupLagRequest,
-        reach: Reach,
+        reach: ForwardingPolicy,
     ) -> DescribeGroupLagResponse {
         let mut described = self.administer(DescribeLag(request), reach).await;
         // The coordinator has told this broker everything.

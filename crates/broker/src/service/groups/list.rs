@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tonic::{Response, Status};
 
 use super::PAUSE;
-use crate::service::{Reach, Service};
+use crate::service::{ForwardingPolicy, Service};
 use coordinator::group::{GROUP_STATES, GroupKind};
 
 /// How long brokers are asked that do not answer, or that are still reading their groups.
@@ -73,10 +73,10 @@ impl Service {
     pub(crate) async fn list_groups(
         &self,
         request: ListGroupsRequest,
-        reach: Reach,
+        reach: ForwardingPolicy,
     ) -> Result<ListGroupsResponse, Status> {
         check(&request)?;
-        if reach == Reach::Here {
+        if reach == ForwardingPolicy::Here {
             return Ok(self.list_groups_here(request).await);
         }
         let deadline = Instant::now() + PATIENCE;

@@ -36,7 +36,7 @@ use self::describe::Describe;
 pub(super) use self::offsets::exists;
 use self::reset::Reset;
 use super::access::Grant;
-use super::{Reach, Service, View};
+use super::{ForwardingPolicy, Service, View};
 use crate::peers::kafka_error;
 
 /// Before brokers are asked again.
@@ -127,7 +127,7 @@ impl Service {
     pub(crate) async fn describe_group(
         &self,
         request: DescribeGroupRequest,
-        reach: Reach,
+        reach: ForwardingPolicy,
     ) -> DescribeGroupResponse {
         let mut described = self.administer(Describe(request), reach).await;
         // The coordinator has told this broker everything.
@@ -160,7 +160,7 @@ impl Service {
     pub(crate) async fn reset_group_offsets(
         &self,
         mut request: ResetGroupOffsetsRequest,
-        reach: Reach,
+        reach: ForwardingPolicy,
     ) -> ResetGroupOffsetsResponse {
         let refused = |error| ResetGroupOffsetsResponse {
             error: Some(error),
@@ -169,7 +169,7 @@ impl Service {
         let view = self.view();
         // Without topics the request means all that the group has committed for, which only the coordinator knows. They are
         // named here, so that it resets no other partitions than those that were authorized.
-        if self.has_authorizer() && request.topics.is_empty() && reach == Reach::Cluster {
+        if self.has_authorizer() && request.topics.is_empty() && reach == ForwardingPolicy::Cluster {
             let preview = ResetGroupOffsetsRequest {
                 execute: false,
                 ..request.clone()
@@ -217,7 +217,7 @@ impl Service {
     pub(crate) async fn delete_groups(
         &self,
         request: AdminDeleteGroupsRequest,
-        reach: Reach,
+        reach: ForwardingPolicy,
     ) -> AdminDeleteGroupsResponse {
         let deleted = request
             .group_ids
@@ -228,7 +228,7 @@ impl Service {
         }
     }
 
-    async fn delete_group(&self, group: String, reach: Reach) -> AdminGroupResult {
+    async fn delete_group(&self, group: String, reach: ForwardingPolicy) -> AdminGroupResult {
         let deleted = self.administer(Delete(group.clone()), reach).await;
         AdminGroupResult {
             group_id: group,

@@ -11,7 +11,7 @@ use tonic::Status;
 
 use super::search::{Attempts, Coordinator, Search};
 use crate::peers::{code_of, kafka_error, lasts};
-use crate::service::{Reach, Service};
+use crate::service::{ForwardingPolicy, Service};
 
 /// Before a coordinator is looked for again.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -32,7 +32,7 @@ impl Service {
         asks_again: fn(&Result<T, KafkaError>) -> bool,
     ) -> Result<T, KafkaError> {
         let search = Search {
-            reach: Reach::Cluster,
+            reach: ForwardingPolicy::Cluster,
             until: deadline,
             pause: PAUSE,
         };

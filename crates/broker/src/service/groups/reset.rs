@@ -19,11 +19,11 @@ use protocol::grpc::v1::{
 use security::acl::Operation;
 use tonic::{Response, Status};
 
-use super::administration::{Effect, GroupAnswer as _, GroupCall, lost_its_group, may_have_been_done};
+use super::administration::{Effect, GroupAdminResponse as _, GroupCall, lost_its_group, may_have_been_done};
 use super::describe::CommittedOffsets;
 use super::group_error;
 use crate::peers::kafka_error;
-use crate::service::{Grant, Reach, Service};
+use crate::service::{Grant, ForwardingPolicy, Service};
 
 /// Sets what a group has committed, or says what it would set.
 pub(super) struct Reset(pub(super) ResetGroupOffsetsRequest);
@@ -174,12 +174,12 @@ impl Service {
                 .collect()
         };
         let (earliest, latest, at_time) = tokio::join!(
-            self.find_offsets(queries(At::Earliest(EarliestOffset {})), Reach::Cluster),
-            self.find_offsets(queries(At::Latest(LatestOffset {})), Reach::Cluster),
+            self.find_offsets(queries(At::Earliest(EarliestOffset {})), ForwardingPolicy::Cluster),
+            self.find_offsets(queries(At::Latest(LatestOffset {})), ForwardingPolicy::Cluster),
             async {
                 match time {
                     Some(time) => {
-                        self.find_offsets(queries(At::TimestampMs(time)), Reach::Cluster)
+                        self.find_offsets(queries(At::TimestampMs(time)), ForwardingPolicy::Cluster)
                             .await
                     }
                     None => Vec::new(),

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::peers::kafka_error;
 use crate::service::access::Grant;
-use crate::service::{Reach, Service};
+use crate::service::{ForwardingPolicy, Service};
 
 /// Where a group is coordinated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(super) enum Coordinator {
 /// How a coordinator is looked for.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Search {
-    pub(super) reach: Reach,
+    pub(super) reach: ForwardingPolicy,
     /// No attempt begins later.
     pub(super) until: Instant,
     /// Between two attempts.
@@ -56,7 +56,7 @@ impl Service {
                 Ok(coordinator) => attempts.ask(coordinator).await,
                 Err(error) => A::not_found(error),
             };
-            let last = search.reach == Reach::Here || Instant::now() + search.pause >= search.until;
+            let last = search.reach == ForwardingPolicy::Here || Instant::now() + search.pause >= search.until;
             let judged = attempts.judge(answer, last);
             debug_assert!(judged.is_some() || !last, "the last attempt is answered");
             if let Some(answer) = judged {
@@ -66,10 +66,10 @@ impl Service {
         }
     }
 
-    async fn coordinator(&self, group: &str, reach: Reach) -> Result<Coordinator, KafkaError> {
+    async fn coordinator(&self, group: &str, reach: ForwardingPolicy) -> Result<Coordinator, KafkaError> {
         match self.broker(Grant::FREE).groups.locate(group).await {
             Ok(id) if id == self.broker_id() => Ok(Coordinator::Here),
-            Ok(_) if reach == Reach::Here => {
+            Ok(_) if reach == ForwardingPolicy::Here => {
                 let why = "this broker does not coordinate the group";
                 Err(kafka_error(ErrorCode::NotCoordinator, why))
             }
