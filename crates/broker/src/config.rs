@@ -195,7 +195,7 @@ pub struct GroupSettings {
 }
 
 /// The settings for KIP-848 consumer groups. All of them are Kafka's. The session timeout and heartbeat interval can
-/// also be set per group: see [`metadata::configs::GroupTimes`].
+/// also be set per group: see [`metadata::configs::GroupOverrides`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupSettings {
     /// `group.consumer.assignors`: which ones may be asked for; the first is for who asks for none.

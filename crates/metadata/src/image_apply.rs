@@ -60,7 +60,7 @@ pub enum ApplyError {
 
 /// The result of applying an entry to an image.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Folded {
+pub struct AppliedEntry {
     /// The image after the entry.
     pub image: ClusterImage,
     /// One message for each record that was skipped because it contradicts the image.
@@ -69,14 +69,14 @@ pub struct Folded {
 
 /// Why a record could not be applied.
 #[derive(Debug)]
-enum Misfit {
+enum RecordApplyError {
     /// The record cannot be decoded, so its effect is unknown.
     Unreadable(Unreadable),
     /// The record changes something that does not exist, or creates something that already exists.
     Contradiction(String),
 }
 
-impl From<String> for Misfit {
+impl From<String> for RecordApplyError {
     fn from(what: String) -> Self {
         Self::Unreadable(Unreadable::Damaged(what))
     }
@@ -100,11 +100,11 @@ impl Unreadable {
     }
 }
 
-fn contradiction<T>(what: String) -> Result<T, Misfit> {
-    Err(Misfit::Contradiction(what))
+fn contradiction<T>(what: String) -> Result<T, RecordApplyError> {
+    Err(RecordApplyError::Contradiction(what))
 }
 
-type Fold = Result<(), Misfit>;
+type Fold = Result<(), RecordApplyError>;
 
 /// Where records come from.
 #[derive(Clone, Copy, Debug)]
@@ -143,7 +143,7 @@ impl ClusterImage {
         offset: Offset,
         epoch: LeaderEpoch,
         entry: Option<&MetadataEntry>,
-    ) -> Result<Folded, ApplyError> {
+    ) -> Result<AppliedEntry, ApplyError> {
         self.clone().into_folded(offset, epoch, entry)
     }
 
@@ -153,12 +153,12 @@ impl ClusterImage {
         offset: Offset,
         epoch: LeaderEpoch,
         entry: Option<&MetadataEntry>,
-    ) -> Result<Folded, ApplyError> {
+    ) -> Result<AppliedEntry, ApplyError> {
         let damaged = |what| ApplyError::Damaged { offset, what };
         if let Some(last) = self.offset.filter(|&last| offset <= last) {
             return Err(damaged(format!("the image already holds offset {last}")));
         }
-        let mut folded = Folded {
+        let mut folded = AppliedEntry {
             image: self,
             contradictions: Vec::new(),
         };
@@ -231,8 +231,8 @@ impl ClusterImage {
         for record in records {
             match self.fold_or_buffer(record, source, contradictions) {
                 Ok(()) => {}
-                Err(Misfit::Contradiction(what)) => contradictions.push(what),
-                Err(Misfit::Unreadable(why)) => return Err(why),
+                Err(RecordApplyError::Contradiction(what)) => contradictions.push(what),
+                Err(RecordApplyError::Unreadable(why)) => return Err(why),
             }
         }
         Ok(())
@@ -263,7 +263,7 @@ impl ClusterImage {
             }
             (Record::EndTransaction(_), Some(pending)) => {
                 self.fold_all(&pending, source, contradictions)
-                    .map_err(Misfit::Unreadable)?;
+                    .map_err(RecordApplyError::Unreadable)?;
             }
             (Record::AbortTransaction(_), Some(_)) => {}
             (Record::EndTransaction(_) | Record::AbortTransaction(_), None) => {
@@ -317,7 +317,7 @@ impl ClusterImage {
     }
 
     /// The mutable registration of the broker with exactly this epoch.
-    fn broker_mut(&mut self, id: i32, epoch: i64) -> Result<&mut BrokerRegistration, Misfit> {
+    fn broker_mut(&mut self, id: i32, epoch: i64) -> Result<&mut BrokerRegistration, RecordApplyError> {
         let id = records::broker_id(id)?;
         let Some(broker) = self.brokers.get_mut(&id) else {
             return contradiction(format!("broker {id} is not registered"));
@@ -398,7 +398,7 @@ impl ClusterImage {
             return contradiction(format!("partition {tp} does not exist"));
         };
         let old = Arc::clone(slot);
-        let new = changed_partition(&old, record).map_err(|misfit| misfit.of(tp))?;
+        let new = changed_partition(&old, record).map_err(|error| error.of(tp))?;
         if new.replicas != old.replicas {
             unindex_replicas(&mut self.partitions_by_broker, tp, &old.replicas);
             index_replicas(&mut self.partitions_by_broker, tp, &new.replicas);
@@ -483,7 +483,7 @@ impl ClusterImage {
         let known = known.map_or(0, |known| known.max);
         if *level > i32::from(known) {
             // Later entries may use formats that require this level.
-            return Err(Misfit::Unreadable(Unreadable::Newer(ApplyError::FeatureLevel {
+            return Err(RecordApplyError::Unreadable(Unreadable::Newer(ApplyError::FeatureLevel {
                 feature: name.clone(),
                 level: *level,
                 known,
@@ -560,7 +560,7 @@ impl ClusterImage {
     }
 }
 
-impl Misfit {
+impl RecordApplyError {
     /// Adds the partition to the error message.
     fn of(self, tp: TopicPartition) -> Self {
         match self {
@@ -592,12 +592,12 @@ pub(crate) fn check_version(offset: Offset, entry: &MetadataEntry) -> Result<(),
 fn changed_partition(
     old: &PartitionRegistration,
     change: &PartitionChangeRecord,
-) -> Result<PartitionRegistration, Misfit> {
+) -> Result<PartitionRegistration, RecordApplyError> {
     let ids = |ids: &Option<protocol::grpc::v1::BrokerIds>, old: &Vec<BrokerId>| match ids {
         Some(ids) => records::brokers(&ids.ids),
         None => Ok(old.clone()),
     };
-    let epoch_end = || Misfit::Contradiction("its epochs are used up".to_owned());
+    let epoch_end = || RecordApplyError::Contradiction("its epochs are used up".to_owned());
     let new = PartitionRegistration {
         replicas: ids(&change.replicas, &old.replicas)?,
         directories: if change.directories.is_empty() {
@@ -623,7 +623,7 @@ fn changed_partition(
     if new.leader != old.leader && !change.bump_leader_epoch {
         return contradiction("its leader changes without a new leader epoch".to_owned());
     }
-    new.check().map_err(Misfit::Contradiction)?;
+    new.check().map_err(RecordApplyError::Contradiction)?;
     Ok(new)
 }
 

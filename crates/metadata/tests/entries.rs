@@ -1,7 +1,7 @@
 //! Which entries have an effect: those of the claim, without a gap, but for records that contradict the image.
 
 use metadata::{
-    ApplyError, ClusterImage, Folded, Lineage, SnapshotReader, delta::ImageDelta, records, snapshot_entries,
+    ApplyError, ClusterImage, AppliedEntry, Lineage, SnapshotReader, delta::ImageDelta, records, snapshot_entries,
 };
 use proptest::prelude::*;
 use protocol::features::{METADATA_VERSION, SUPPORTED};
@@ -52,7 +52,7 @@ fn claimed() -> ClusterImage {
     next(&ClusterImage::default(), &records::claim_entry(claim(1))).image
 }
 
-fn next(image: &ClusterImage, entry: &MetadataEntry) -> Folded {
+fn next(image: &ClusterImage, entry: &MetadataEntry) -> AppliedEntry {
     let offset = image.offset.map_or(Offset::ZERO, Offset::next);
     image.fold(offset, EPOCH, Some(entry)).expect("can be read")
 }
@@ -113,7 +113,7 @@ proptest! {
 #[test]
 fn a_contradiction_is_skipped_alone_and_told() {
     let entry = records::entry(claim(1), vec![topic("a"), remove("lost"), topic("a"), topic("b")]);
-    let Folded {
+    let AppliedEntry {
         image,
         contradictions,
     } = next(&claimed(), &entry);

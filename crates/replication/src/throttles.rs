@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use metadata::configs::{CopyEnd, ReplicationRates};
+use metadata::configs::{ThrottleSide, ReplicationRates};
 use storage::Throttle;
 
 use crate::metric_names;
@@ -52,19 +52,19 @@ impl Throttles {
         self.recovery.received.set_rate(bytes_per_second(rates.recovery));
     }
 
-    fn at(&self, end: CopyEnd, rate: ThrottleKind) -> &Throttle {
+    fn at(&self, end: ThrottleSide, rate: ThrottleKind) -> &Throttle {
         let ends = match rate {
             ThrottleKind::Listed => &self.listed,
             ThrottleKind::Recovery => &self.recovery,
         };
         match end {
-            CopyEnd::Leader => &ends.sent,
-            CopyEnd::Follower => &ends.received,
+            ThrottleSide::Leader => &ends.sent,
+            ThrottleSide::Follower => &ends.received,
         }
     }
 
     /// Returns how long replication must pause. Zero means that it may continue.
-    pub(crate) fn wait(&self, end: CopyEnd, rate: ThrottleKind) -> Duration {
+    pub(crate) fn wait(&self, end: ThrottleSide, rate: ThrottleKind) -> Duration {
         let owed = self.at(end, rate).owed(Instant::now());
         if owed.is_zero() {
             owed
@@ -74,11 +74,11 @@ impl Throttles {
     }
 
     /// Counts replicated bytes against a throttle.
-    pub(crate) fn copied(&self, end: CopyEnd, rate: ThrottleKind, bytes: u64) {
+    pub(crate) fn copied(&self, end: ThrottleSide, rate: ThrottleKind, bytes: u64) {
         self.at(end, rate).take(bytes, Instant::now());
         let name = match end {
-            CopyEnd::Leader => metric_names::THROTTLED_BYTES_OUT,
-            CopyEnd::Follower => metric_names::THROTTLED_BYTES_IN,
+            ThrottleSide::Leader => metric_names::THROTTLED_BYTES_OUT,
+            ThrottleSide::Follower => metric_names::THROTTLED_BYTES_IN,
         };
         metrics::counter!(name).increment(bytes);
     }

@@ -1,7 +1,7 @@
 //! Raft by what it promises: one committed log, the tail of a deposed leader kept or lost, deposed leaders
 //! that do not know it yet, and proposals that it refuses and later ones that it takes in the same term.
 
-use metadata::{ClusterImage, Folded, records};
+use metadata::{ClusterImage, AppliedEntry, records};
 use protocol::grpc::v1::{MetadataEntry, metadata_record::Record};
 use protocol::{ClaimId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
@@ -13,7 +13,7 @@ impl World {
     fn append(&mut self, term: LeaderEpoch, entry: MetadataEntry) -> Vec<String> {
         let offset = Offset(self.log.len() as i64);
         let folded = self.truth.fold(offset, term, Some(&entry));
-        let Folded {
+        let AppliedEntry {
             image,
             contradictions,
         } = folded.expect("every entry can be read");

@@ -11,7 +11,7 @@ use security::quota::Windows;
 use storage::descriptors::room_for_clients;
 use tokio::time::Instant;
 
-use metadata::configs::{ConnectionCounts, ListenerCounts, NodeDefaults, address_connection_rate};
+use metadata::configs::{BrokerConnectionLimits, ListenerConnectionLimits, NodeDefaults, address_connection_rate};
 
 use crate::{config::ConnectionLimits, session::ImageStore};
 
@@ -51,7 +51,7 @@ pub struct ConnectionGate {
 /// The limits and counts of a single listener.
 #[derive(Debug, Default)]
 struct Listener {
-    counts: ListenerCounts,
+    counts: ListenerConnectionLimits,
     open: Mutex<OpenHere>,
 }
 
@@ -98,7 +98,7 @@ impl ConnectionGate {
         let counts = self
             .live
             .as_ref()
-            .map(|(_, node)| ListenerCounts::resolve(node, name));
+            .map(|(_, node)| ListenerConnectionLimits::resolve(node, name));
         Self {
             listener: Arc::new(Listener {
                 counts: counts.unwrap_or_default(),
@@ -138,10 +138,10 @@ impl ConnectionGate {
         usize::try_from(room_for_clients(limit, replicas)).unwrap_or(usize::MAX)
     }
 
-    fn counts(&self) -> ConnectionCounts {
+    fn counts(&self) -> BrokerConnectionLimits {
         match &self.live {
-            Some((images, node)) => ConnectionCounts::resolve(&images.current(), node),
-            None => ConnectionCounts {
+            Some((images, node)) => BrokerConnectionLimits::resolve(&images.current(), node),
+            None => BrokerConnectionLimits {
                 total: self.limits.total,
                 per_address: self.limits.per_address,
                 creation_rate: u32::MAX,

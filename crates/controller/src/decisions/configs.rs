@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::{
     ClusterImage, ConfigResource,
     configs::{
-        CleanerSettings, ConfigError, ConfigKind, GroupTimes, NodeDefaults, Scope, TopicSettings,
+        CleanerSettings, ConfigError, ConfigKind, GroupOverrides, NodeDefaults, Scope, TopicSettings,
         config_kind, effective_value, is_own_mark, list_items, validate,
     },
     records,
@@ -150,7 +150,7 @@ fn alter(
     }
     match &resource {
         ConfigResource::Group(group) => {
-            GroupTimes::set_for(&changed.0, group).check(&changed.0, view.defaults)?;
+            GroupOverrides::set_for(&changed.0, group).check(&changed.0, view.defaults)?;
         }
         ConfigResource::Topic(name) => TopicSettings::check(&changed.0, name, view.defaults)?,
         ConfigResource::Broker(_) | ConfigResource::ClusterDefault => {}

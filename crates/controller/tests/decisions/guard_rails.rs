@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use controller::decisions::{self, KnownLevels, StoppingVoters, Survey};
 use metadata::{
     ConfigResource, access,
-    configs::{ConnectionCounts, NodeDefaults, address_connection_rate},
+    configs::{BrokerConnectionLimits, NodeDefaults, address_connection_rate},
     records,
 };
 use protocol::{
@@ -220,7 +220,7 @@ fn stored_limits_that_keep_everybody_out_can_be_escaped() {
             b(1),
             file.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
         );
-        let counts = ConnectionCounts::resolve(&cluster.image, &node);
+        let counts = BrokerConnectionLimits::resolve(&cluster.image, &node);
         let rate = address_connection_rate(&cluster.image, &node, "127.0.0.1");
         (counts.total, counts.per_address, counts.creation_rate, rate)
     };

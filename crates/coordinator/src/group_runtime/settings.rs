@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use metadata::configs::GroupTimes;
+use metadata::configs::GroupOverrides;
 use metadata::delta::ImageDelta;
 use metadata::{ClusterImage, ConfigResource};
 
@@ -30,7 +30,7 @@ fn overrides(image: &ClusterImage) -> BTreeMap<GroupId, ConsumerOverrides> {
         ConfigResource::Topic(_) | ConfigResource::Broker(_) | ConfigResource::ClusterDefault => None,
     });
     groups
-        .map(|group| (GroupId::from(group.as_str()), GroupTimes::set_for(image, group)))
+        .map(|group| (GroupId::from(group.as_str()), GroupOverrides::set_for(image, group)))
         .map(|(group, set)| {
             let own = ConsumerOverrides {
                 session_timeout_ms: set.session_timeout_ms,

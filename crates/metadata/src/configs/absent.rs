@@ -1,10 +1,10 @@
 //! Kafka keys that Ottla does not implement, such as those for ZooKeeper, KRaft's transport, some quota settings and
 //! tiered storage. A node that is given one starts and warns that the key has no effect.
 
-use super::{listener_keys, taken_table::taken_def};
+use super::{listener_keys, ignored_keys::ignored_def};
 
 /// Node keys of Kafka 4.x, and 3.x keys removed in 4.0, that have no meaning in Ottla, sorted by name. The keys in
-/// [`TAKEN_CONFIGS`](super::TAKEN_CONFIGS) are not repeated here.
+/// [`IGNORED_CONFIGS`](super::IGNORED_CONFIGS) are not repeated here.
 pub static KNOWN_BUT_ABSENT: &[&str] = &[
     "alter.config.policy.class.name",
     "alter.log.dirs.replication.quota.window.num",
@@ -240,7 +240,7 @@ pub static PREFIXES: &[&str] = &["password.encoder.", "rlmm.config.", "rsm.confi
 /// Whether Kafka has this node key and Ottla does not: worth a warning, not an error.
 pub fn is_known_but_absent(key: &str) -> bool {
     KNOWN_BUT_ABSENT.binary_search(&key).is_ok()
-        || taken_def(key).is_some()
+        || ignored_def(key).is_some()
         || PREFIXES.iter().any(|prefix| key.starts_with(prefix))
         || listener_keys::is_without_effect(key)
 }
@@ -248,16 +248,16 @@ pub fn is_known_but_absent(key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::configs::{NODE_CONFIGS, TAKEN_CONFIGS};
+    use crate::configs::{NODE_CONFIGS, IGNORED_CONFIGS};
 
     #[test]
     fn no_key_is_in_two_tables() {
         assert!(KNOWN_BUT_ABSENT.is_sorted());
-        assert!(TAKEN_CONFIGS.is_sorted_by_key(|def| def.name));
+        assert!(IGNORED_CONFIGS.is_sorted_by_key(|def| def.name));
         for def in NODE_CONFIGS {
             assert!(!is_known_but_absent(def.name), "{}", def.name);
         }
-        for def in TAKEN_CONFIGS {
+        for def in IGNORED_CONFIGS {
             assert!(KNOWN_BUT_ABSENT.binary_search(&def.name).is_err(), "{}", def.name);
         }
         assert!(is_known_but_absent("num.network.threads"));

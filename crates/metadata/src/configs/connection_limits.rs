@@ -19,7 +19,7 @@ const UNLIMITED: u32 = i32::MAX as u32;
 
 /// `max.connections`, `max.connections.per.ip` and `max.connection.creation.rate`, which may change while the broker runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConnectionCounts {
+pub struct BrokerConnectionLimits {
     /// Concurrent connections across all client listeners.
     pub total: usize,
     /// Concurrent connections from one IP address.
@@ -30,14 +30,14 @@ pub struct ConnectionCounts {
 
 /// Additional limits for one listener, from its own keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ListenerCounts {
+pub struct ListenerConnectionLimits {
     /// Concurrent connections.
     pub total: Option<usize>,
     /// New connections per second.
     pub creation_rate: Option<u32>,
 }
 
-impl ListenerCounts {
+impl ListenerConnectionLimits {
     /// Resolves the listener's limits from the node's static configuration.
     pub fn resolve(node: &NodeDefaults, listener: &str) -> Self {
         let own = |key: &str| {
@@ -51,7 +51,7 @@ impl ListenerCounts {
     }
 }
 
-impl ConnectionCounts {
+impl BrokerConnectionLimits {
     /// Resolves the node's limits at `image`.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         Self {

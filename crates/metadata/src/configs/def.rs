@@ -57,7 +57,7 @@ pub enum UpdateMode {
     /// Immediately, for one broker or for all.
     PerBroker,
     /// Never. A runtime change for one broker or for all is accepted and displayed, because Kafka's tools expect that.
-    Taken,
+    Ignored,
     /// Immediately, and only for all brokers together.
     ClusterWide,
 }

@@ -1,9 +1,9 @@
 //! A resource's effective configuration and the source of each value, as DescribeConfigs returns them.
 
 use super::{
-    GROUP_CONFIGS, NODE_CONFIGS, TAKEN_CONFIGS, TOPIC_CONFIGS,
+    GROUP_CONFIGS, NODE_CONFIGS, IGNORED_CONFIGS, TOPIC_CONFIGS,
     def::{ConfigDef, ConfigKind, Synonym, UpdateMode},
-    resolve::{ConfigSource, Found, NodeDefaults, node_values, resource_values, topic_values},
+    resolve::{ConfigSource, SourcedValue, NodeDefaults, node_values, resource_values, topic_values},
     topic_settings::default_min_insync_replicas,
 };
 use crate::{ClusterImage, ConfigResource};
@@ -43,7 +43,7 @@ pub struct ConfigSynonym {
 }
 
 /// Describes every key of a resource, as seen by the node with these defaults. The cluster-wide default lists only the
-/// keys that are set on it. A broker lists a key of [`TAKEN_CONFIGS`] only if it is set for that broker or for all.
+/// keys that are set on it. A broker lists a key of [`IGNORED_CONFIGS`] only if it is set for that broker or for all.
 /// Only a broker itself can describe its configuration, because no other node knows its static values.
 pub fn describe(
     image: &ClusterImage,
@@ -60,7 +60,7 @@ pub fn describe(
                 let mut found: Vec<_> = topic_values(image, topic, def, node).collect();
                 if found.is_empty() {
                     // min.insync.replicas alone has a default that depends on the topic.
-                    found.push(Found {
+                    found.push(SourcedValue {
                         source: ConfigSource::Default,
                         key: def.name,
                         value: default_min_insync_replicas(image, topic, replication_factor).to_string(),
@@ -81,24 +81,24 @@ pub fn describe(
             .iter()
             .map(|def| {
                 let set = node_values(image, Synonym::of(def.name), node);
-                let built_in = def.default.map(|value| Found {
+                let built_in = def.default.map(|value| SourcedValue {
                     source: ConfigSource::Default,
                     key: def.name,
                     value: value.to_owned(),
                 });
                 described(def, set.chain(built_in).collect())
             })
-            .chain(TAKEN_CONFIGS.iter().filter_map(|def| {
+            .chain(IGNORED_CONFIGS.iter().filter_map(|def| {
                 let set: Vec<_> = node_values(image, Synonym::of(def.name), node).collect();
                 (!set.is_empty()).then(|| described(def, set))
             }))
             .collect(),
         ConfigResource::ClusterDefault => NODE_CONFIGS
             .iter()
-            .chain(TAKEN_CONFIGS)
+            .chain(IGNORED_CONFIGS)
             .filter_map(|def| {
                 let value = image.config(resource, def.name)?;
-                let found = Found {
+                let found = SourcedValue {
                     source: ConfigSource::DynamicDefaultBroker,
                     key: def.name,
                     value: value.to_owned(),
@@ -120,7 +120,7 @@ pub fn effective_value(
     described.find(|config| config.name == key)?.value
 }
 
-fn described(def: &'static ConfigDef, found: Vec<Found>) -> DescribedConfig {
+fn described(def: &'static ConfigDef, found: Vec<SourcedValue>) -> DescribedConfig {
     let source = found.first().map_or(ConfigSource::Default, |found| found.source);
     let sensitive = def.kind == ConfigKind::Password;
     // A secret's synonyms are omitted too, because each contains a value.

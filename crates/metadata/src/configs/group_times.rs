@@ -9,14 +9,14 @@ use crate::{ClusterImage, ConfigResource};
 
 /// The overrides of one KIP-848 group, in milliseconds. `None` means that the coordinator's default applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct GroupTimes {
+pub struct GroupOverrides {
     /// `consumer.session.timeout.ms`.
     pub session_timeout_ms: Option<i32>,
     /// `consumer.heartbeat.interval.ms`.
     pub heartbeat_interval_ms: Option<i32>,
 }
 
-impl GroupTimes {
+impl GroupOverrides {
     /// Reads the group's overrides from `image`.
     pub fn set_for(image: &ClusterImage, group: &str) -> Self {
         let resource = ConfigResource::Group(group.to_owned());
@@ -114,19 +114,19 @@ mod tests {
     #[test]
     fn only_what_is_set_for_the_group_and_fits_counts() {
         let image = image(&[(SESSION, "50000"), (HEARTBEAT, "often")]);
-        let expected = GroupTimes {
+        let expected = GroupOverrides {
             session_timeout_ms: Some(50_000),
             heartbeat_interval_ms: None,
         };
-        assert_eq!(GroupTimes::set_for(&image, "g"), expected);
-        assert_eq!(GroupTimes::set_for(&image, "other"), GroupTimes::default());
+        assert_eq!(GroupOverrides::set_for(&image, "g"), expected);
+        assert_eq!(GroupOverrides::set_for(&image, "other"), GroupOverrides::default());
     }
 
     #[test]
     fn values_lie_within_the_node_s_limits_and_fit_together() {
         let check = |set: &[(&str, &str)], node: &NodeDefaults| {
             let image = image(set);
-            let checked = GroupTimes::set_for(&image, "g").check(&image, node);
+            let checked = GroupOverrides::set_for(&image, "g").check(&image, node);
             checked.map_err(|error| error.to_string())
         };
         let kafka = NodeDefaults::default();

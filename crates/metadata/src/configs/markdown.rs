@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::{
-    GROUP_CONFIGS, KNOWN_BUT_ABSENT, NODE_CONFIGS, PREFIXES, TAKEN_CONFIGS, TOPIC_CONFIGS,
+    GROUP_CONFIGS, KNOWN_BUT_ABSENT, NODE_CONFIGS, PREFIXES, IGNORED_CONFIGS, TOPIC_CONFIGS,
     def::{ConfigDef, ConfigKind, UpdateMode, Valid},
 };
 
@@ -36,7 +36,7 @@ pub fn to_markdown() -> String {
             match def.update {
                 UpdateMode::ReadOnly => "at start",
                 UpdateMode::PerBroker => "at runtime",
-                UpdateMode::Taken => "at start; a runtime change is accepted and shown, but has no effect",
+                UpdateMode::Ignored => "at start; a runtime change is accepted and shown, but has no effect",
                 UpdateMode::ClusterWide => "at runtime, cluster-wide",
             },
         );
@@ -46,7 +46,7 @@ pub fn to_markdown() -> String {
          The keys in the table can also be set at runtime, because Kafka's tools do so. The new value is shown, \
          but has no effect.\n\n| Key | Valid values at runtime |\n|---|---|\n",
     );
-    for def in TAKEN_CONFIGS {
+    for def in IGNORED_CONFIGS {
         let _ = writeln!(page, "| `{}` | {} |", def.name, takes(def.valid));
     }
     page.push('\n');

@@ -1,7 +1,7 @@
 //! The table of configuration keys: names, types, defaults and bounds.
 //!
 //! One table ([`TOPIC_CONFIGS`], [`GROUP_CONFIGS`], [`NODE_CONFIGS`]) serves validation ([`validate`]),
-//! typed lookup ([`TopicSettings`], [`GroupTimes`], [`NodeDefaults`]), DescribeConfigs ([`describe`]) and the generated
+//! typed lookup ([`TopicSettings`], [`GroupOverrides`], [`NodeDefaults`]), DescribeConfigs ([`describe`]) and the generated
 //! documentation ([`to_markdown`]).
 //!
 //! Where a topic's key is set in several places, the nearest wins: the topic itself, then this
@@ -30,7 +30,7 @@ mod node_table;
 mod partition_verification;
 mod replication_rates;
 mod resolve;
-mod taken_table;
+mod ignored_keys;
 mod topic_settings;
 mod topic_table;
 mod validate;
@@ -38,23 +38,23 @@ mod validate;
 pub use absent::{KNOWN_BUT_ABSENT, PREFIXES, is_known_but_absent};
 pub use balancer_settings::{BalancerSettings, drained_record, is_drained, is_own_mark};
 pub use cleaner_settings::CleanerSettings;
-pub use connection_limits::{ConnectionCounts, ListenerCounts, address_connection_rate};
+pub use connection_limits::{BrokerConnectionLimits, ListenerConnectionLimits, address_connection_rate};
 pub use def::list_items;
 pub use def::{ConfigDef, ConfigError, ConfigKind, HIDDEN, Synonym, UpdateMode, Valid};
 pub use describe::{ConfigSynonym, DescribedConfig, describe, effective_value};
 pub use disk_reserve::disk_reserve;
 pub use follower_cache::follower_cache_bytes;
 pub use group_table::GROUP_CONFIGS;
-pub use group_times::GroupTimes;
+pub use group_times::GroupOverrides;
 pub use internal_topics::may_delete_internal_topics;
 pub use listener_keys::{key_of_variable, listener_prefix};
 pub use markdown::to_markdown;
 pub use move_rate::move_bytes_per_second;
 pub use node_table::{NODE_CONFIGS, node_default};
 pub use partition_verification::verifies_partitions;
-pub use replication_rates::{CopyEnd, ReplicationRates, is_throttled};
+pub use replication_rates::{ThrottleSide, ReplicationRates, is_throttled};
 pub use resolve::{ConfigSource, NodeDefaults};
-pub use taken_table::TAKEN_CONFIGS;
+pub use ignored_keys::IGNORED_CONFIGS;
 pub use topic_settings::{
     CleanupPolicy, TopicCompression, TopicSettings, flush_messages, min_insync_replicas,
     unclean_leader_election,

@@ -61,7 +61,7 @@ const fn taken(
     doc: &'static str,
 ) -> ConfigDef {
     ConfigDef {
-        update: UpdateMode::Taken,
+        update: UpdateMode::Ignored,
         ..live(name, kind, default, valid, doc)
     }
 }

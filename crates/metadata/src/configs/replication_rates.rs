@@ -10,14 +10,14 @@ use crate::{ClusterImage, ConfigResource};
 
 /// The side of replication that a throttle applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CopyEnd {
+pub enum ThrottleSide {
     /// The leader, which sends.
     Leader,
     /// The follower, which receives.
     Follower,
 }
 
-impl CopyEnd {
+impl ThrottleSide {
     /// The topic key that lists the replicas throttled on this side (KIP-73).
     const fn replicas_key(self) -> &'static str {
         match self {
@@ -55,7 +55,7 @@ pub fn is_throttled(
     image: &ClusterImage,
     (topic, partition): (&TopicName, PartitionIndex),
     broker: BrokerId,
-    end: CopyEnd,
+    end: ThrottleSide,
 ) -> bool {
     let listed = image.config(&ConfigResource::Topic(topic.clone()), end.replicas_key());
     let is_meant = |item: &str| {
@@ -108,7 +108,7 @@ mod tests {
         let topic: TopicName = "t".parse().expect("valid");
         let listing = |value: &str| {
             let resource = ConfigResource::Topic(topic.clone());
-            let key = CopyEnd::Leader.replicas_key();
+            let key = ThrottleSide::Leader.replicas_key();
             let image = ClusterImage::default();
             let listed = image.speculate(&[records::config_record(&resource, key, Some(value))]);
             listed.expect("fits")
@@ -117,11 +117,11 @@ mod tests {
             let replica = (&topic, PartitionIndex(partition));
             is_throttled(&listing(value), replica, BrokerId(broker), end)
         };
-        assert!(throttled("0:1, 12:3", 12, 3, CopyEnd::Leader));
-        assert!(!throttled("0:1,12:3", 2, 3, CopyEnd::Leader));
-        assert!(!throttled("0:1,12:3", 0, 3, CopyEnd::Leader));
-        assert!(!throttled("0:1,12:3", 0, 1, CopyEnd::Follower));
-        assert!(throttled("*", 7, 9, CopyEnd::Leader));
-        assert!(!throttled("", 0, 1, CopyEnd::Leader));
+        assert!(throttled("0:1, 12:3", 12, 3, ThrottleSide::Leader));
+        assert!(!throttled("0:1,12:3", 2, 3, ThrottleSide::Leader));
+        assert!(!throttled("0:1,12:3", 0, 3, ThrottleSide::Leader));
+        assert!(!throttled("0:1,12:3", 0, 1, ThrottleSide::Follower));
+        assert!(throttled("*", 7, 9, ThrottleSide::Leader));
+        assert!(!throttled("", 0, 1, ThrottleSide::Leader));
     }
 }

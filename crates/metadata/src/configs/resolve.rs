@@ -77,7 +77,7 @@ pub enum ConfigSource {
 
 /// A key's value from one source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct SourcedValue {
     pub(crate) source: ConfigSource,
     pub(crate) key: &'static str,
     /// In the unit of the key that was asked for.
@@ -90,7 +90,7 @@ pub(crate) fn topic_values<'a>(
     topic: &TopicName,
     def: &'static ConfigDef,
     node: &'a NodeDefaults,
-) -> impl Iterator<Item = Found> + use<'a> {
+) -> impl Iterator<Item = SourcedValue> + use<'a> {
     let topic = ConfigResource::Topic(topic.clone());
     resource_values(image, &topic, ConfigSource::Topic, def, node)
 }
@@ -103,8 +103,8 @@ pub(crate) fn resource_values<'a>(
     source: ConfigSource,
     def: &'static ConfigDef,
     node: &'a NodeDefaults,
-) -> impl Iterator<Item = Found> + use<'a> {
-    let own = image.config(resource, def.name).map(|value| Found {
+) -> impl Iterator<Item = SourcedValue> + use<'a> {
+    let own = image.config(resource, def.name).map(|value| SourcedValue {
         source,
         key: def.name,
         value: value.to_owned(),
@@ -115,7 +115,7 @@ pub(crate) fn resource_values<'a>(
         .flat_map(move |&synonym| node_values(image, synonym, node));
     // Kafka reports the default under the node key's name if that key has the same unit.
     let same_unit = def.synonyms.iter().rfind(|synonym| synonym.scale == 1);
-    let built_in = def.default.map(|value| Found {
+    let built_in = def.default.map(|value| SourcedValue {
         source: ConfigSource::Default,
         key: same_unit.map_or(def.name, |synonym| synonym.key),
         value: value.to_owned(),
@@ -132,7 +132,7 @@ pub(crate) fn node_values<'a>(
     image: &'a ClusterImage,
     synonym: Synonym,
     node: &'a NodeDefaults,
-) -> impl Iterator<Item = Found> + use<'a> {
+) -> impl Iterator<Item = SourcedValue> + use<'a> {
     let agreed = synonym.key == "min.insync.replicas";
     let broker = node
         .broker
@@ -147,7 +147,7 @@ pub(crate) fn node_values<'a>(
     ]
     .into_iter()
     .filter_map(move |(source, value)| {
-        value.map(|value| Found {
+        value.map(|value| SourcedValue {
             source,
             key: synonym.key,
             value: synonym.convert(value),

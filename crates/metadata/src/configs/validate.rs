@@ -8,7 +8,7 @@ use super::{
     group_table::group_def,
     listener_keys,
     node_table::node_def,
-    taken_table::taken_def,
+    ignored_keys::ignored_def,
     topic_table::topic_def,
 };
 
@@ -49,7 +49,7 @@ impl Scope {
         let found = match self {
             Self::Topic => topic_def(key),
             Self::Group => group_def(key),
-            Self::Broker | Self::ClusterDefault => node_def(key).or_else(|| taken_def(key)),
+            Self::Broker | Self::ClusterDefault => node_def(key).or_else(|| ignored_def(key)),
             Self::Node => node_def(key).or_else(|| listener_keys::listener_def(key)),
         };
         found.ok_or_else(|| {
@@ -136,11 +136,11 @@ pub(super) fn nearest(key: &str, table: &[ConfigDef]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::configs::TAKEN_CONFIGS;
+    use crate::configs::IGNORED_CONFIGS;
 
     #[test]
     fn every_default_fits_its_own_key() {
-        let tables = [TOPIC_CONFIGS, GROUP_CONFIGS, NODE_CONFIGS, TAKEN_CONFIGS];
+        let tables = [TOPIC_CONFIGS, GROUP_CONFIGS, NODE_CONFIGS, IGNORED_CONFIGS];
         for def in tables.into_iter().flatten() {
             assert_eq!(
                 def.default.map(|value| def.check(value)).transpose(),

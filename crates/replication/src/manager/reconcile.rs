@@ -15,7 +15,7 @@ use futures::StreamExt as _;
 use metadata::{
     ClusterImage, ConfigResource, PartitionRegistration, Topic,
     configs::{
-        CleanerSettings, CopyEnd, ReplicationRates, TopicSettings, disk_reserve, follower_cache_bytes,
+        CleanerSettings, ThrottleSide, ReplicationRates, TopicSettings, disk_reserve, follower_cache_bytes,
         is_throttled, min_insync_replicas, move_bytes_per_second,
     },
     delta::ImageDelta,
@@ -256,8 +256,8 @@ impl ReplicaManager {
         let role_assignment = RoleAssignment {
             copying: ThrottleConfig {
                 adding: record.adding.clone(),
-                sending_is_listed: is_listed(CopyEnd::Leader),
-                receiving_is_listed: is_listed(CopyEnd::Follower),
+                sending_is_listed: is_listed(ThrottleSide::Leader),
+                receiving_is_listed: is_listed(ThrottleSide::Follower),
             },
             registration: Arc::clone(record),
             my_epoch,

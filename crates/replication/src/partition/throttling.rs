@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use metadata::configs::CopyEnd;
+use metadata::configs::ThrottleSide;
 use protocol::BrokerId;
 
 use super::Partition;
@@ -21,10 +21,10 @@ pub(crate) struct ThrottleConfig {
 
 impl ThrottleConfig {
     /// Returns the throttle that applies to replication to broker `to`, if any.
-    fn rate(&self, end: CopyEnd, to: BrokerId) -> Option<ThrottleKind> {
+    fn rate(&self, end: ThrottleSide, to: BrokerId) -> Option<ThrottleKind> {
         let is_listed = match end {
-            CopyEnd::Leader => self.sending_is_listed,
-            CopyEnd::Follower => self.receiving_is_listed,
+            ThrottleSide::Leader => self.sending_is_listed,
+            ThrottleSide::Follower => self.receiving_is_listed,
         };
         if is_listed {
             Some(ThrottleKind::Listed)
@@ -41,7 +41,7 @@ impl Partition {
         let leader = core.state.leader().ok()?;
         let is_in_sync = leader.isr().committed().contains(&follower);
         core.copying
-            .rate(CopyEnd::Leader, follower)
+            .rate(ThrottleSide::Leader, follower)
             .filter(|_| !is_in_sync)
     }
 
@@ -49,21 +49,21 @@ impl Partition {
     fn receiving_rate(&self) -> Option<ThrottleKind> {
         let core = self.core.lock();
         core.copying
-            .rate(CopyEnd::Follower, self.shared.broker)
+            .rate(ThrottleSide::Follower, self.shared.broker)
             .filter(|_| !core.state.is_in_sync_follower())
     }
 
     /// Returns how long this leader must wait before it sends more records to a follower that is catching up.
     pub(crate) fn send_delay(&self, follower: BrokerId) -> Duration {
         self.sending_rate(follower).map_or(Duration::ZERO, |rate| {
-            self.shared.throttles.wait(CopyEnd::Leader, rate)
+            self.shared.throttles.wait(ThrottleSide::Leader, rate)
         })
     }
 
     /// Counts bytes that were read for a follower that is catching up against the throttle.
     pub(crate) fn sent(&self, follower: BrokerId, bytes: u64) {
         if let Some(rate) = self.sending_rate(follower) {
-            self.shared.throttles.copied(CopyEnd::Leader, rate, bytes);
+            self.shared.throttles.copied(ThrottleSide::Leader, rate, bytes);
         }
     }
 
@@ -74,7 +74,7 @@ impl Partition {
             return WAIT_MAX;
         }
         self.receiving_rate().map_or(Duration::ZERO, |rate| {
-            self.shared.throttles.wait(CopyEnd::Follower, rate)
+            self.shared.throttles.wait(ThrottleSide::Follower, rate)
         })
     }
 
@@ -83,7 +83,7 @@ impl Partition {
         if bytes > 0
             && let Some(rate) = self.receiving_rate()
         {
-            self.shared.throttles.copied(CopyEnd::Follower, rate, bytes);
+            self.shared.throttles.copied(ThrottleSide::Follower, rate, bytes);
         }
     }
 }

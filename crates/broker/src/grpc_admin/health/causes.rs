@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use metadata::configs::{CopyEnd, is_throttled, node_default};
+use metadata::configs::{ThrottleSide, is_throttled, node_default};
 use metadata::{ClusterImage, ConfigResource, PartitionRegistration, Topic};
 use protocol::{BrokerId, PartitionIndex};
 
@@ -81,7 +81,7 @@ impl<'a> Causes<'a> {
                     let mut found: Vec<Cause> = self.unavailable(partition, *id).into_iter().collect();
                     if found.is_empty() {
                         found.extend(self.with_full_disk.contains(id).then_some(Cause::DiskFull(*id)));
-                        for (end, broker) in [(CopyEnd::Follower, *id), (CopyEnd::Leader, leader)] {
+                        for (end, broker) in [(ThrottleSide::Follower, *id), (ThrottleSide::Leader, leader)] {
                             let is_listed = is_throttled(self.image, (&topic.name, index), broker, end);
                             found.extend(self.throttle(end, broker, is_listed, is_new));
                         }
@@ -115,13 +115,13 @@ impl<'a> Causes<'a> {
     }
 
     /// The throttle at one end of a copy. The recovery rate counts only below its default.
-    fn throttle(&self, end: CopyEnd, broker: BrokerId, is_listed: bool, is_new: bool) -> Option<Cause> {
+    fn throttle(&self, end: ThrottleSide, broker: BrokerId, is_listed: bool, is_new: bool) -> Option<Cause> {
         let (rate_key, list_key) = match end {
-            CopyEnd::Leader => (
+            ThrottleSide::Leader => (
                 "leader.replication.throttled.rate",
                 "leader.replication.throttled.replicas",
             ),
-            CopyEnd::Follower => (
+            ThrottleSide::Follower => (
                 "follower.replication.throttled.rate",
                 "follower.replication.throttled.replicas",
             ),

@@ -4,12 +4,12 @@
 
 use super::def::{ConfigDef, ConfigKind, UpdateMode, Valid};
 
-const fn taken(name: &'static str, kind: ConfigKind, default: &'static str, valid: Valid) -> ConfigDef {
+const fn ignored(name: &'static str, kind: ConfigKind, default: &'static str, valid: Valid) -> ConfigDef {
     ConfigDef {
         name,
         kind,
         default: Some(default),
-        update: UpdateMode::Taken,
+        update: UpdateMode::Ignored,
         synonyms: &[],
         valid,
         doc: "Accepted for compatibility with Kafka. It has no effect in Ottla.",
@@ -17,63 +17,63 @@ const fn taken(name: &'static str, kind: ConfigKind, default: &'static str, vali
 }
 
 /// The ignored keys, sorted by name.
-pub static TAKEN_CONFIGS: &[ConfigDef] = &[
-    taken("background.threads", ConfigKind::Int, "10", Valid::AtLeast(1)),
-    taken(
+pub static IGNORED_CONFIGS: &[ConfigDef] = &[
+    ignored("background.threads", ConfigKind::Int, "10", Valid::AtLeast(1)),
+    ignored(
         "cordoned.log.dirs",
         ConfigKind::List,
         "",
         Valid::Only(&[""], "Ottla cannot cordon log directories"),
     ),
-    taken(
+    ignored(
         "follower.fetch.last.tiered.offset.enable",
         ConfigKind::Boolean,
         "false",
         Valid::Only(&["false"], "Ottla has no tiered storage"),
     ),
-    taken(
+    ignored(
         "group.coordinator.cached.buffer.max.bytes",
         ConfigKind::Int,
         "1048588",
         Valid::AtLeast(524_288),
     ),
-    taken(
+    ignored(
         "log.local.retention.bytes",
         ConfigKind::Long,
         "-2",
         Valid::AtLeast(-2),
     ),
-    taken(
+    ignored(
         "log.local.retention.ms",
         ConfigKind::Long,
         "-2",
         Valid::AtLeast(-2),
     ),
-    taken(
+    ignored(
         "log.remote.copy.lag.bytes",
         ConfigKind::Long,
         "-1",
         Valid::AtLeast(-1),
     ),
-    taken(
+    ignored(
         "log.remote.copy.lag.ms",
         ConfigKind::Long,
         "0",
         Valid::AtLeast(-1),
     ),
-    taken(
+    ignored(
         "log.roll.jitter.hours",
         ConfigKind::Int,
         "0",
         Valid::Only(&["0"], "Ottla closes segments at their age exactly"),
     ),
-    taken(
+    ignored(
         "log.roll.jitter.ms",
         ConfigKind::Long,
         "0",
         Valid::Only(&["0"], "Ottla closes segments at their age exactly"),
     ),
-    taken(
+    ignored(
         "max.connections.per.ip.overrides",
         ConfigKind::String,
         "",
@@ -82,7 +82,7 @@ pub static TAKEN_CONFIGS: &[ConfigDef] = &[
             "Ottla has one limit for all addresses, max.connections.per.ip",
         ),
     ),
-    taken(
+    ignored(
         "metric.reporters",
         ConfigKind::List,
         "org.apache.kafka.common.metrics.JmxReporter",
@@ -91,124 +91,124 @@ pub static TAKEN_CONFIGS: &[ConfigDef] = &[
             "Ottla has no plugins; metrics are served at /metrics",
         ),
     ),
-    taken("num.network.threads", ConfigKind::Int, "3", Valid::AtLeast(1)),
-    taken("num.replica.fetchers", ConfigKind::Int, "1", Valid::AtLeast(1)),
-    taken(
+    ignored("num.network.threads", ConfigKind::Int, "3", Valid::AtLeast(1)),
+    ignored("num.replica.fetchers", ConfigKind::Int, "1", Valid::AtLeast(1)),
+    ignored(
         "producer.id.expiration.ms",
         ConfigKind::Int,
         "86400000",
         Valid::Only(&["86400000"], "Ottla forgets idle producers after a day"),
     ),
-    taken(
+    ignored(
         "remote.fetch.max.wait.ms",
         ConfigKind::Int,
         "500",
         Valid::AtLeast(1),
     ),
-    taken(
+    ignored(
         "remote.list.offsets.request.timeout.ms",
         ConfigKind::Long,
         "30000",
         Valid::AtLeast(1),
     ),
-    taken(
+    ignored(
         "remote.log.index.file.cache.total.size.bytes",
         ConfigKind::Long,
         "1073741824",
         Valid::AtLeast(1),
     ),
-    taken(
+    ignored(
         "remote.log.manager.copier.thread.pool.size",
         ConfigKind::Int,
         "10",
         Valid::AtLeast(1),
     ),
-    taken(
+    ignored(
         "remote.log.manager.copy.max.bytes.per.second",
         ConfigKind::Long,
         "9223372036854775807",
         Valid::AtLeast(1),
     ),
-    taken(
+    ignored(
         "remote.log.manager.expiration.thread.pool.size",
         ConfigKind::Int,
         "10",
         Valid::AtLeast(1),
     ),
-    taken(
+    ignored(
         "remote.log.manager.fetch.max.bytes.per.second",
         ConfigKind::Long,
         "9223372036854775807",
         Valid::AtLeast(1),
     ),
-    taken(
+    ignored(
         "remote.log.manager.follower.thread.pool.size",
         ConfigKind::Int,
         "2",
         Valid::AtLeast(1),
     ),
-    taken(
+    ignored(
         "remote.log.reader.threads",
         ConfigKind::Int,
         "10",
         Valid::AtLeast(1),
     ),
-    taken(
+    ignored(
         "sasl.kerberos.kinit.cmd",
         ConfigKind::String,
         "/usr/bin/kinit",
         Valid::Any,
     ),
-    taken(
+    ignored(
         "sasl.kerberos.min.time.before.relogin",
         ConfigKind::Long,
         "60000",
         Valid::Any,
     ),
-    taken(
+    ignored(
         "sasl.kerberos.principal.to.local.rules",
         ConfigKind::List,
         "DEFAULT",
         Valid::Any,
     ),
-    taken("sasl.kerberos.service.name", ConfigKind::String, "", Valid::Any),
-    taken(
+    ignored("sasl.kerberos.service.name", ConfigKind::String, "", Valid::Any),
+    ignored(
         "sasl.kerberos.ticket.renew.jitter",
         ConfigKind::Double,
         "0.05",
         Valid::Any,
     ),
-    taken(
+    ignored(
         "sasl.kerberos.ticket.renew.window.factor",
         ConfigKind::Double,
         "0.8",
         Valid::Any,
     ),
-    taken(
+    ignored(
         "sasl.login.refresh.buffer.seconds",
         ConfigKind::Int,
         "300",
         Valid::Any,
     ),
-    taken(
+    ignored(
         "sasl.login.refresh.min.period.seconds",
         ConfigKind::Int,
         "60",
         Valid::Any,
     ),
-    taken(
+    ignored(
         "sasl.login.refresh.window.factor",
         ConfigKind::Double,
         "0.8",
         Valid::Any,
     ),
-    taken(
+    ignored(
         "sasl.login.refresh.window.jitter",
         ConfigKind::Double,
         "0.05",
         Valid::Any,
     ),
-    taken(
+    ignored(
         "share.coordinator.cached.buffer.max.bytes",
         ConfigKind::Int,
         "1048588",
@@ -217,6 +217,6 @@ pub static TAKEN_CONFIGS: &[ConfigDef] = &[
 ];
 
 /// The definition of an ignored key.
-pub(super) fn taken_def(key: &str) -> Option<&'static ConfigDef> {
-    TAKEN_CONFIGS.iter().find(|def| def.name == key)
+pub(super) fn ignored_def(key: &str) -> Option<&'static ConfigDef> {
+    IGNORED_CONFIGS.iter().find(|def| def.name == key)
 }
