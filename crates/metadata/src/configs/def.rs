@@ -125,7 +125,7 @@ pub enum ConfigError {
         nearest: Option<String>,
     },
     /// The key exists in Kafka but has no equivalent in Ottla.
-    #[error("configuration {key} is Apache Kafka's, and Ottla has nothing that it would change")]
+    #[error("configuration {key} is an Apache Kafka key that Ottla does not support")]
     NothingToChange {
         /// The key.
         key: String,
@@ -259,7 +259,7 @@ impl ConfigDef {
                     .enumerate()
                     .any(|(i, item)| items.get(..i).is_some_and(|before| before.contains(item)));
                 if repeated {
-                    Err("names a value twice".to_owned())
+                    Err("must not contain duplicate values".to_owned())
                 } else {
                     Ok(())
                 }

@@ -209,7 +209,7 @@ mod tests {
         assert!(error(Scope::Broker, "listener.name.out.max.connections", "1").contains("restart"));
         assert_eq!(
             error(Scope::Broker, "ssl.provider", "P"),
-            "configuration ssl.provider is Apache Kafka's, and Ottla has nothing that it would change"
+            "configuration ssl.provider is an Apache Kafka key that Ottla does not support"
         );
         assert_eq!(
             error(Scope::Topic, "remote.storage.enable", "true"),
