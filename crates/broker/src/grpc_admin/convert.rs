@@ -1,4 +1,4 @@
-//! Between the public messages and the controller's.
+//! Conversions between public API messages and controller messages.
 
 use metadata::configs::ConfigSource;
 use protocol::{

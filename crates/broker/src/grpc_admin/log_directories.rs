@@ -1,6 +1,6 @@
-//! What one broker's log directories hold, and what lies aside in them; removing the latter by name.
+//! Describes a broker's log directories and removes stray logs by name.
 //!
-//! Only the broker that has a directory can look into it: any other passes the call on.
+//! Only the broker that owns a directory can inspect it, so other brokers forward the call.
 
 use std::collections::HashSet;
 

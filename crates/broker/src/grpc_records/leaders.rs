@@ -1,4 +1,4 @@
-//! Reads from whoever leads a partition, again where that changes.
+//! Reads from a partition's leader, retrying when leadership changes.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A stream of requests to produce: while one round is being written, the next gathers.
+//! Streaming produce. The next round of requests accumulates while the current one is written.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;

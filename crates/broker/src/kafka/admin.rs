@@ -1,4 +1,4 @@
-//! What the handlers of admin requests share: deadlines, and error codes with their sentences.
+//! Helpers shared by admin request handlers: deadlines, error codes and error messages.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Writes answers to a connection: large ones in steps that take turns with other clients', records in files by `sendfile`.
+//! Writes responses to a connection. Large ones are written in steps, interleaved with other clients. Records in files
+//! are sent with `sendfile`.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,4 @@
-//! What clients of one listener are told about brokers and leaders.
+//! The broker and leader metadata advertised to one listener's clients.
 
 use kafka_protocol::messages::BrokerId as WireBrokerId;
 use metadata::{BrokerRegistration, PartitionRegistration};

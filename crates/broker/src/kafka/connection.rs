@@ -1,8 +1,7 @@
-//! One client connection: a task that reads frames, starts requests and writes answers in order.
+//! A client connection: one task that reads frames, starts requests and writes responses in order.
 //!
-//! Kafka answers the requests of a connection one after the other. So does this task, with one
-//! exception that keeps its order: Produce requests that follow each other enqueue their appends one
-//! after the other and wait for their acknowledgements together.
+//! As in Kafka, requests are handled one at a time. The exception is consecutive Produce requests, which queue their
+//! appends in order and wait for their acknowledgements concurrently.
 
 use std::{collections::VecDeque, future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -40,8 +39,8 @@ use crate::service::{Caller, ClientConnection, QuotaViolationPolicy, Identity, S
 /// Produce requests of one connection that may wait for their acknowledgements together.
 const PIPELINE: usize = 64;
 
-/// Bytes that Produce requests may take which follow one that waits: what one connection holds in memory
-/// is this and two requests of the largest size.
+/// The byte limit for pipelined Produce requests. A connection holds at most this much memory plus two requests of the
+/// maximum size.
 const PIPELINE_BYTES: usize = 32 << 20;
 
 /// Where a connection came in.
@@ -51,11 +50,11 @@ pub(crate) struct ConnectionInfo {
     pub(crate) listener: Arc<str>,
     /// The client's address.
     pub(crate) peer: SocketAddr,
-    /// Whom its certificate names; `User:ANONYMOUS` where it showed none.
+    /// The principal of the client certificate, or `User:ANONYMOUS` without one.
     pub(crate) principal: Principal,
-    /// Where clients have to log in: who checks what they say.
+    /// Verifies credentials, if the listener requires SASL.
     pub(crate) verifier: Option<Arc<Verifier>>,
-    /// About clients whose connections have to be closed.
+    /// Rate-limits warnings about closed connections.
     pub(crate) complaints: LogRateLimiter,
 }
 
@@ -91,8 +90,8 @@ impl From<std::io::Error> for Ended {
     }
 }
 
-/// Serves a connection until its client leaves, breaks a rule or idles, or `stop` is cancelled. What
-/// has been read is answered before a stop takes effect.
+/// Serves a connection until the client disconnects, violates the protocol or idles, or `stop` is cancelled. Requests
+/// already read get their responses before it stops.
 pub(crate) async fn serve(
     stream: SniffedStream,
     broker: Arc<BrokerContext>,
@@ -152,17 +151,17 @@ async fn run(
         Arc::make_mut(&mut client).identity = Identity::Client(principal.clone());
     }
     let refused_batches = Arc::default();
-    // Only the oldest is waited for: the appends of the others go on by themselves, and their answers are made in order.
+    // Only the oldest request is polled. Later appends proceed independently, and responses stay in order.
     let mut in_flight: VecDeque<InFlight> = VecDeque::new();
     let mut bytes_in_flight = 0;
     let mut only_produce = true;
-    // At most one request is being started, so that requests append in the order in which they came, and
-    // nothing is read meanwhile: what a client has sent is appended even where it has left by then.
+    // At most one request is starting at a time, so appends follow arrival order. Nothing is read meanwhile, so a
+    // received batch is appended even if the client has disconnected.
     let mut starting: Option<Start> = None;
     let mut held: Option<Classified> = None;
     let mut memory = Held::default();
     let mut deadline = Instant::now() + idle;
-    // A client that used too much is told so at once, and then not heard for a while (KIP-219).
+    // A client over its quota gets the response immediately, and its connection is then muted (KIP-219).
     let mut muted_until: Option<Instant> = None;
 
     loop {
@@ -265,13 +264,13 @@ async fn run(
     }
 }
 
-/// An answer that is being worked on, with the bytes of its request.
+/// A pending response, with the size of its request.
 type InFlight = BoxFuture<'static, (usize, Result<Served, Refused>)>;
 
-/// What came of a request.
+/// The outcome of a request.
 struct Served {
     answer: Option<Answer>,
-    /// How long the client has to wait, since it used more than its quotas allow.
+    /// The throttle time for exceeding a quota.
     wait: Duration,
 }
 
@@ -285,7 +284,7 @@ impl From<Option<Answer>> for Served {
 /// A request that is being started, with its bytes.
 type Start = BoxFuture<'static, Result<(usize, InFlight), Refused>>;
 
-/// Starts a request, which takes this memory until it is answered; what comes back measures itself.
+/// Starts a request, which holds `memory` until its response is ready. The returned future records request metrics.
 fn start(
     broker: &Arc<BrokerContext>,
     client: &Arc<ClientConnection>,
@@ -341,7 +340,7 @@ fn start(
     }))
 }
 
-/// Clients that know of the error for changes in haste get it (KIP-599).
+/// Only request versions that support `THROTTLING_QUOTA_EXCEEDED` are rejected with it (KIP-599).
 fn hasty(api: ApiKey, version: i16) -> QuotaViolationPolicy {
     match (api, version) {
         (ApiKey::CreateTopics, ..6) | (ApiKey::DeleteTopics, ..5) | (ApiKey::CreatePartitions, ..3) => {
@@ -351,7 +350,7 @@ fn hasty(api: ApiKey, version: i16) -> QuotaViolationPolicy {
     }
 }
 
-/// Has a request answered, and charges the client for what that took.
+/// Awaits the response and charges the request to the client's quotas.
 async fn within_quotas(
     quotas: &ClientQuotas,
     caller: &Caller,
@@ -385,7 +384,7 @@ async fn within_quotas(
     })
 }
 
-/// Answers a request that nothing else is under way with.
+/// Handles a request while no other is in flight.
 async fn answer(
     broker: &Arc<BrokerContext>,
     client: &Arc<ClientConnection>,

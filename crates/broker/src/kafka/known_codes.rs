@@ -1,5 +1,5 @@
-//! Error codes that came later than the version of an API in which they would be answered. Clients take a code that
-//! they do not know for an unknown server error, and give up where they should ask again.
+//! Handles error codes that are newer than a request's API version. Clients treat an unknown code as an unknown server
+//! error and fail instead of retrying.
 
 use kafka_protocol::messages::ApiKey;
 use protocol::ErrorCode;

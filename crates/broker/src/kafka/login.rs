@@ -1,6 +1,7 @@
-//! Logging in on a Kafka connection (KIP-12, 152, 368): the requests of a client that is nobody yet, and their answers.
+//! SASL authentication on a Kafka connection (KIP-12, 152, 368).
 //!
-//! One request at a time, none of them large, all of them within a while: whoever has proved nothing costs little.
+//! An unauthenticated client is limited to one small request at a time and an overall timeout, so it uses few
+//! resources.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -27,13 +28,13 @@ use super::request::{EncodeError, encode};
 use crate::login::Verifier;
 use crate::metric_names;
 
-/// How long a login may take, from its first request to its last. A shorter `connections.max.idle.ms` holds here too.
+/// The timeout for a whole SASL exchange. `connections.max.idle.ms` applies instead if it is shorter.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// All that a client learns of why it was refused: anything more would help whoever guesses.
+/// The only reason given to a rejected client. More detail would help an attacker guess credentials.
 const REFUSED: &str = "Authentication failed: the credentials are not valid.";
 
-/// Why a client that was to log in did not.
+/// Why authentication did not complete.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NotLoggedIn {
     /// It left.
@@ -56,14 +57,14 @@ pub(super) enum NotLoggedIn {
     Broke(#[from] std::io::Error),
 }
 
-/// The login of one connection, the first and later ones.
+/// Runs a connection's initial authentication and any re-authentication.
 #[derive(Debug)]
 pub(super) struct SaslAuthenticator {
     login: Login,
     verifier: Arc<Verifier>,
     /// The client's.
     address: IpAddr,
-    /// How large a request may be once the client is somebody.
+    /// The request size limit after authentication.
     request_max_bytes: usize,
     idle: Duration,
 }
@@ -79,13 +80,13 @@ enum LoginMessage {
     Handshake { reply: ReplyTo, mechanism: StrBytes },
     /// SaslAuthenticate.
     Authenticate { reply: ReplyTo, token: Bytes },
-    /// What SaslAuthenticate would carry, alone.
+    /// A raw SASL token without a Kafka request header.
     Bare(Bytes),
     /// Any other request.
     Other,
 }
 
-/// To which request an answer belongs.
+/// The header fields needed to encode a response.
 #[derive(Clone, Copy, Debug)]
 struct ReplyTo {
     version: i16,
@@ -116,13 +117,13 @@ impl SaslAuthenticator {
             .is_some_and(|session| session.is_expired(now))
     }
 
-    /// Whether this request begins another login. If it does not, it is answered as any other.
+    /// Whether this request starts re-authentication. Otherwise it is handled as a normal request.
     pub(super) fn begins_again(&mut self, request: &Classified) -> bool {
         request.is(ApiKey::SaslHandshake) && self.login.may_begin_again(std::time::Instant::now())
     }
 
-    /// Talks with the client until it has proved who it is. `first`: a request that has been read. `versions` answers
-    /// ApiVersions.
+    /// Runs the SASL exchange and returns the principal. `first` is a request that was already read, and `versions`
+    /// handles ApiVersions.
     pub(super) async fn log_in<S, V>(
         &mut self,
         first: Option<Checked>,
@@ -194,7 +195,7 @@ impl SaslAuthenticator {
                 Ok(Step::Done { principal, .. }) => return Ok(principal),
                 Ok(_) => {}
                 Err(reason) => {
-                    // The refusal arrives before the end does.
+                    // Shut down cleanly so that the client receives the error before the connection closes.
                     frames.stream().shutdown().await?;
                     return Err(reason.into());
                 }
@@ -202,7 +203,7 @@ impl SaslAuthenticator {
         }
     }
 
-    /// What a message leads to, once everything is known that it takes.
+    /// Advances the SASL state machine, resolving any credential lookups that it requests.
     async fn step(&mut self, message: Message<'_>) -> Result<Step, Reason> {
         let mut step = self.login.hear(message, std::time::Instant::now())?;
         while let Step::Ask(question) = step {
@@ -218,7 +219,7 @@ impl LoginMessage {
         if framing == Framing::Bare {
             return Ok(Self::Bare(frame));
         }
-        // Nothing else of a request is looked at that will not be answered.
+        // Other requests get no response, so only their API key is parsed.
         let key = frame.first_chunk::<2>().map(|key| i16::from_be_bytes(*key));
         let known = [
             ApiKey::ApiVersions,
@@ -269,7 +270,7 @@ impl LoginMessage {
         }
     }
 
-    /// What the client is told. `None`: nothing, where there is no way to tell it.
+    /// The response to this message, or `None` if the protocol has no way to respond.
     fn answer(
         self,
         settings: &SaslSettings,

@@ -1,4 +1,4 @@
-//! Tells clients in the answers to their requests that they used too much, and for how long they wait.
+//! Sets the throttle time in responses to clients that exceed a quota.
 
 use std::time::Duration;
 

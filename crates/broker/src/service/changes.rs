@@ -1,7 +1,6 @@
-//! Changes to the cluster's metadata, which the active controller decides. Each is answered once this broker itself
-//! shows the result.
+//! Metadata changes, which the active controller decides. Each returns once this broker has applied the result.
 //!
-//! What the caller may not change is sorted out first, item by item, and answered beside what the controller says.
+//! Unauthorized items are filtered out first, and their errors are merged with the controller's results.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The configuration that holds for a topic, a broker or a group.
+//! The effective configuration of a topic, broker or group.
 
 use metadata::ConfigResource;
 use metadata::configs::{self, DescribedConfig};

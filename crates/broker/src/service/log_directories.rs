@@ -1,4 +1,4 @@
-//! The log directories of this broker, and what lies aside in them.
+//! This broker's log directories and the stray logs in them.
 
 use std::path::Path;
 use std::sync::Arc;

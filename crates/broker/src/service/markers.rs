@@ -1,4 +1,4 @@
-//! Markers that a client has written: operators end transactions with them that no coordinator knows of.
+//! Transaction markers written by a client. Operators use them to end transactions unknown to any coordinator.
 
 use futures::StreamExt;
 use protocol::{ErrorCode, PartitionIndex, TopicPartition};

@@ -1,4 +1,4 @@
-//! Operations that only another broker can do. It is asked over its internal port, in the words of `admin.proto`.
+//! Forwards operations to another broker's internal port, using `admin.proto` messages.
 
 use std::time::Duration;
 

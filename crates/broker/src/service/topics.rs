@@ -1,4 +1,4 @@
-//! Topics that come to be because a client asks for them.
+//! Automatic topic creation.
 
 use std::collections::BTreeMap;
 

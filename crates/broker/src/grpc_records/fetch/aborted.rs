@@ -1,5 +1,5 @@
-//! Which batches of a read do not count, for readers of committed records: leaders name aborted transactions, and
-//! consumers leave their records out.
+//! Filters out the batches of aborted transactions for read-committed consumers, using the leader's list of aborted
+//! transactions.
 
 use std::collections::{HashSet, VecDeque};
 

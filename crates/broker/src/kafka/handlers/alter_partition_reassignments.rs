@@ -1,5 +1,5 @@
-//! AlterPartitionReassignments (key 45), versions 0–1: exchanges the replicas of partitions, or cancels that. Forwarded
-//! to the active controller.
+//! AlterPartitionReassignments (key 45), versions 0–1: starts or cancels reassignments. Forwarded to the active
+//! controller.
 
 use kafka_protocol::{
     messages::{

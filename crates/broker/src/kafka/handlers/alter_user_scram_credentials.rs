@@ -1,5 +1,6 @@
-//! AlterUserScramCredentials (key 51), version 0: sets and removes users' passwords (KIP-554). Clients send them salted
-//! and hashed, which is as good as the password: what is forwarded to the active controller can only be checked against.
+//! AlterUserScramCredentials (key 51), version 0: sets and deletes SCRAM credentials (KIP-554). The salted password
+//! that clients send is enough to authenticate, so only the derived verification keys are forwarded to the active
+//! controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,5 @@
-//! ConsumerGroupHeartbeat (key 68), versions 0–1: all that a member of the KIP-848 protocol ever says to its
-//! coordinator: that it comes, lives, what it subscribes to and owns, and that it goes. The answer has
-//! what it is to own.
+//! ConsumerGroupHeartbeat (key 68), versions 0–1: a KIP-848 member joins, stays alive, reports its subscription and
+//! owned partitions, or leaves. The response carries its assignment.
 
 use coordinator::group::{GroupReply, GroupRequest};
 use kafka_protocol::messages::{ApiKey, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};

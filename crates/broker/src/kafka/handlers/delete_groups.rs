@@ -1,4 +1,4 @@
-//! DeleteGroups (key 42), versions 0–2: forgets groups without members, each by itself.
+//! DeleteGroups (key 42), versions 0–2: deletes empty groups, with a separate result for each.
 
 use coordinator::group::{GroupReply, GroupRequest};
 use kafka_protocol::messages::{

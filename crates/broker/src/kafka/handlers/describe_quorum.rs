@@ -1,6 +1,5 @@
-//! DescribeQuorum (key 55), versions 0–2: the controllers, and how far each has the metadata log. The active
-//! controller is asked. Controllers do not tell how long ago one had everything: who has it now is told with its last
-//! sign of life.
+//! DescribeQuorum (key 55), versions 0–2: the controllers and their metadata log end offsets, from the active
+//! controller. Controllers do not report a last-caught-up time, so a caught-up controller's last contact time is used.
 
 use std::time::Duration;
 

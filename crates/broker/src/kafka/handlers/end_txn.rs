@@ -1,7 +1,7 @@
-//! EndTxn (key 26), versions 0–5: a producer commits or aborts. From version 5 on it goes on in another epoch, which the
-//! answer names (KIP-890).
+//! EndTxn (key 26), versions 0–5: commits or aborts a transaction. From version 5, the response carries the producer's
+//! next epoch (KIP-890).
 //!
-//! The answer comes once the decision is committed; the partitions hear of it a moment later.
+//! The response is sent once the decision is committed. Markers are written to the partitions afterwards.
 
 use coordinator::transaction::Producer;
 use kafka_protocol::messages::{ApiKey, EndTxnRequest, EndTxnResponse};

@@ -1,4 +1,4 @@
-//! Heartbeat (key 12), versions 0–4: a member lives, and learns of a rebalance.
+//! Heartbeat (key 12), versions 0–4: keeps a member's session alive and notifies it of a rebalance.
 
 use coordinator::group::{GroupReply, GroupRequest};
 use kafka_protocol::messages::{ApiKey, HeartbeatRequest, HeartbeatResponse};

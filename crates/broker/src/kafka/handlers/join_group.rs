@@ -1,5 +1,5 @@
-//! JoinGroup (key 11), versions 0–9: a member comes, or comes back for a rebalance. Parks until the
-//! group's members are complete; the connection's later requests wait behind it, as in Kafka.
+//! JoinGroup (key 11), versions 0–9: a member joins, or rejoins for a rebalance. The request waits until all members
+//! have joined. As in Kafka, it blocks later requests on the connection.
 
 use coordinator::group::{GroupReply, GroupRequest};
 use kafka_protocol::messages::{ApiKey, JoinGroupRequest, JoinGroupResponse};

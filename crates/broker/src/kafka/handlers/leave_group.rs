@@ -1,5 +1,5 @@
-//! LeaveGroup (key 13), versions 0–5: members go (one up to version 2, several from 3 on), and
-//! the others share what they had.
+//! LeaveGroup (key 13), versions 0–5: removes members (one up to version 2, several from version 3) and rebalances the
+//! group.
 
 use coordinator::group::{GroupReply, GroupRequest};
 use kafka_protocol::messages::{ApiKey, LeaveGroupRequest, LeaveGroupResponse};

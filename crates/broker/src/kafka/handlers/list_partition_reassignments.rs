@@ -1,4 +1,4 @@
-//! ListPartitionReassignments (key 46), version 0: which partitions exchange replicas, and for which.
+//! ListPartitionReassignments (key 46), version 0: lists ongoing reassignments and their replicas.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! OffsetCommit (key 8), versions 2–9: keeps how far a group has read. Acknowledged as acks=all.
+//! OffsetCommit (key 8), versions 2–9: stores a group's offsets, with the durability of acks=all.
 
 use kafka_protocol::messages::{ApiKey, OffsetCommitRequest, OffsetCommitResponse};
 

@@ -1,4 +1,4 @@
-//! SaslAuthenticate (key 36), versions 0–2, where nobody is to log in, as in `sasl_handshake`.
+//! SaslAuthenticate (key 36), versions 0–2, when no authentication is expected. See `sasl_handshake`.
 
 use kafka_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse};
 use protocol::ErrorCode;

@@ -1,5 +1,5 @@
-//! SaslHandshake (key 17), versions 0–1, where nobody is to log in: on listeners without SASL, and by clients that have
-//! done it. A login itself is `kafka/login.rs`'s.
+//! SaslHandshake (key 17), versions 0–1, when no authentication is expected: on listeners without SASL, or from
+//! authenticated clients. `kafka/login.rs` handles the SASL exchange itself.
 
 use kafka_protocol::messages::{ApiKey, SaslHandshakeRequest, SaslHandshakeResponse};
 use protocol::ErrorCode;

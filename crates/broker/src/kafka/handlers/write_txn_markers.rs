@@ -1,8 +1,8 @@
 //! WriteTxnMarkers (key 27), version 1: ends transactions in partitions that this broker leads.
 //!
-//! Kafka's coordinators speak it among themselves; here it serves `kafka-transactions.sh abort`, by which operators end
-//! transactions that no coordinator knows of. Markers are judged by the first protocol, in which they have the epoch of
-//! the data.
+//! Kafka uses this API between brokers. Here it serves `kafka-transactions.sh abort`, which ends transactions unknown
+//! to any coordinator. Markers are validated by transaction protocol V1, in which they carry the same epoch as the
+//! data.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! Transactions that hang: a partition has records of theirs, no marker, and no coordinator that will write one.
+//! Finds hanging transactions: those with records in a partition but no marker, and no coordinator that will write one.
 //!
-//! A coordinator knows of a partition before it has the first record, and forgets it after it has the marker. So what is
-//! open, then known to no coordinator, and then still open is never ended by itself. How long it has been open matters
-//! for one thing alone: not to ask coordinators about every transaction that is going on.
+//! A coordinator registers a partition before its first record and removes it after its marker. A transaction that is
+//! open, then unknown to every coordinator, and then still open will therefore never end. Its age is used only to avoid
+//! querying coordinators about every ongoing transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What operators do to groups: the coordinator is asked, and asked again as long as that does no harm. Who asked and got
-//! no answer does not know whether it was done, and says so.
+//! Administrative group operations. Calls to the coordinator are retried while that is safe. If a call gets no
+//! response, its outcome is reported as unknown.
 
 use std::future::Future;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! How far a group is behind and was over the last hour, as its coordinator has measured it.
+//! A group's current lag and its history over the last hour, as measured by its coordinator.
 
 use protocol::ErrorCode;
 use protocol::grpc::v1::{DescribeGroupLagRequest, DescribeGroupLagResponse, LagSample, LagTrend};

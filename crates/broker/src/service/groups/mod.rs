@@ -1,5 +1,5 @@
-//! Groups, as this broker coordinates them. Kafka's messages are the words of a coordinator: whoever asks it speaks them,
-//! also where a client has asked in others.
+//! Group operations. The coordinator's interface uses Kafka's messages, so requests from other APIs are translated to
+//! them.
 
 mod administration;
 mod assignment;

@@ -1,5 +1,4 @@
-//! Offsets of groups, for programs that read by themselves: committed and looked up as Kafka's consumers
-//! without a membership do it.
+//! Commits and fetches group offsets for gRPC clients, like a Kafka consumer that is not a group member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! Calls that do no harm when they are made twice: the coordinator is asked again as long as another attempt may find it.
+//! Idempotent coordinator calls, which are retried as long as another attempt may find the coordinator.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Sets what a group has committed, or says what it would set.
+//! Resets a group's committed offsets, or previews the reset.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};

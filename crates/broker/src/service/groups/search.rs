@@ -1,4 +1,4 @@
-//! Looks for a group's coordinator and has it asked, again and again where it moves meanwhile.
+//! Finds a group's coordinator and calls it, retrying if the coordinator moves.
 
 use std::time::Duration;
 
