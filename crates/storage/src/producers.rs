@@ -25,31 +25,31 @@ use crate::format::AbortedEntry;
 /// idempotent producers.
 pub const BATCHES_KEPT: usize = 5;
 
-/// What a leader does with a batch, by its producer's sequence.
+/// The result of validating a batch's sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SequenceCheck {
     /// It is the next one, or its producer is not idempotent: append it.
     New,
-    /// It is in the log already: answer with the offsets that it has.
+    /// The batch is a duplicate. Respond with its original offsets.
     Duplicate {
         /// Offset of its first record.
         first_offset: Offset,
-        /// Offset of its last record; the answer waits until the high watermark has passed it.
+        /// The offset of its last record. The response waits until the high watermark has passed it.
         last_offset: Offset,
         /// The batch's max timestamp, ms since 1970; the append time under LogAppendTime.
         timestamp: i64,
     },
 }
 
-/// Why a leader refuses a batch of an idempotent producer.
+/// The reason why a leader rejects an idempotent producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SequenceError {
     /// A batch before this one is missing. On the wire: `OUT_OF_ORDER_SEQUENCE_NUMBER`.
     #[error("producer {producer_id}: sequence {found} does not follow, {expected} is expected")]
     OutOfOrder {
-        /// Whose batch it is.
+        /// The producer id.
         producer_id: ProducerId,
-        /// The sequence that would follow.
+        /// The expected sequence.
         expected: i32,
         /// The batch's base sequence.
         found: i32,
@@ -57,7 +57,7 @@ pub enum SequenceError {
     /// A newer instance of the producer has written. On the wire: `INVALID_PRODUCER_EPOCH`.
     #[error("producer {producer_id}: epoch {found} is fenced by epoch {current}")]
     InvalidEpoch {
-        /// Whose batch it is.
+        /// The producer id.
         producer_id: ProducerId,
         /// The newest epoch seen.
         current: ProducerEpoch,
@@ -92,7 +92,7 @@ impl ProducerBatch {
     }
 }
 
-/// What is known of one producer.
+/// The state of one producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerEntry {
     epoch: ProducerEpoch,
@@ -193,7 +193,7 @@ struct Producer {
     idle_since_ms: Option<i64>,
     /// When a sweep first found its transaction open; `None` since it began.
     open_since_ms: Option<i64>,
-    /// Guards of the entry's epoch that were taken up to here are void.
+    /// Guards of this epoch that were taken at or below this offset are invalid.
     guards_void_at: Option<Offset>,
     /// Where its last marker lies, if one was taken in since the state was loaded.
     last_marker: Option<Offset>,
@@ -214,7 +214,7 @@ impl Producer {
 /// A transaction that has records in a partition and no marker yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenTransaction {
-    /// Whose it is.
+    /// The producer id.
     pub producer_id: ProducerId,
     /// The epoch that wrote last.
     pub epoch: ProducerEpoch,
@@ -222,8 +222,8 @@ pub struct OpenTransaction {
     pub first_offset: Offset,
     /// Timestamp of its last batch, ms since 1970, −1 for none: the client's clock.
     pub last_timestamp: i64,
-    /// It has been open for at least so long, by this broker's own clock. Nothing before the second sweep that
-    /// finds it ([`ProducerState::expire`]).
+    /// A lower bound on how long it has been open, by this broker's clock. It is zero until the second sweep that finds
+    /// it ([`ProducerState::expire`]).
     pub open_for: Duration,
 }
 
@@ -241,8 +241,7 @@ pub struct ProducerState {
 }
 
 impl PartialEq for ProducerState {
-    /// Two states are equal when they answer every batch alike; how long a producer is idle is not
-    /// part of that.
+    /// Two states are equal if they validate every batch the same way. Idle times are ignored.
     fn eq(&self, other: &Self) -> bool {
         self.producers.len() == other.producers.len()
             && self.entries().all(|(id, entry)| other.get(id) == Some(entry))
@@ -255,10 +254,9 @@ impl ProducerState {
         Self::default()
     }
 
-    /// What a leader does with a batch that is not yet in the log, by Kafka's rules: a duplicate of
-    /// one of the last five is answered; an older epoch is fenced; a new epoch begins at sequence 0;
-    /// within an epoch the sequence continues. A producer of which nothing is known (its batches
-    /// were deleted by retention, or it was idle for too long) may continue wherever it is.
+    /// Validates a batch's sequence by Kafka's rules. A duplicate of one of the last five batches returns its offsets,
+    /// an older epoch is fenced, a new epoch begins at sequence 0, and within an epoch the sequence must continue. An
+    /// unknown producer (its batches were deleted, or it expired) may continue at any sequence.
     pub fn check(&self, header: &BatchHeader) -> Result<SequenceCheck, SequenceError> {
         let Some(producer_id) = header.producer_id else {
             return Ok(SequenceCheck::New);
@@ -304,17 +302,16 @@ impl ProducerState {
         }
     }
 
-    /// Takes in a batch that is in the log, where it is known not to be a marker. See [`ProducerState::take_in`].
+    /// Applies an appended batch that is not a marker. See [`ProducerState::take_in`].
     pub fn update(&mut self, header: &BatchHeader) {
         self.take_in(header, None);
     }
 
-    /// Takes in a batch that is in the log: after an append as leader or follower, or in replay.
-    /// Batches come in log order; nothing is refused, since the log is what happened. `marker` is what a
-    /// control batch says: [`EndMarker::of`]; one that says nothing any more, since compaction has emptied it,
-    /// ends a transaction all the same.
+    /// Applies a batch that is in the log, after a leader or follower append or during replay. Batches must come in log
+    /// order, and none is rejected. `marker` is a control batch's content ([`EndMarker::of`]). A control batch that
+    /// compaction has emptied still ends a transaction.
     ///
-    /// Returns what the transaction index is to say: a transaction that had data here and was aborted.
+    /// Returns the transaction index entry if the batch aborts a transaction that had data here.
     pub fn take_in(&mut self, header: &BatchHeader, marker: Option<EndMarker>) -> Option<AbortedEntry> {
         self.end = header.next_offset();
         let producer_id = header.producer_id?;
@@ -403,7 +400,7 @@ impl ProducerState {
         })
     }
 
-    /// What is known of one producer.
+    /// The state of one producer.
     pub fn get(&self, producer_id: ProducerId) -> Option<&ProducerEntry> {
         self.producers.get(&producer_id).map(|producer| &producer.entry)
     }
@@ -423,13 +420,12 @@ impl ProducerState {
         self.entries().map(last).collect()
     }
 
-    /// The offset below which all is decided and committed, where `high_watermark` is what is committed: before
-    /// it no transaction begins that is open, or whose marker might still be cut from the log. May lie below the
-    /// log's start.
+    /// The last stable offset for `high_watermark`. No transaction below it is open or has a marker that could still be
+    /// truncated. It may be below the log start offset.
     ///
-    /// The high watermark goes back only where the log is cut too, and its producers are known anew: so markers
-    /// below it are settled for good. So is what ended before a start: its coordinator had decided, and says the
-    /// same wherever it has to say it again.
+    /// The high watermark decreases only with a truncation, which rebuilds the producer state, so markers below it are
+    /// final. So are transactions that ended before a restart, because the coordinator repeats the same decision if it
+    /// must resend a marker.
     pub fn last_stable_offset(&mut self, high_watermark: Offset) -> Offset {
         self.undecided.settle_below(high_watermark);
         let first = self.undecided.first();

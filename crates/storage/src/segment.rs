@@ -40,7 +40,7 @@ use crate::{
 /// Sealed segments whose files a log keeps open after a read.
 const SEALED_FILES_OPEN: usize = 2;
 
-/// What the segments of one log share: where they live, and which sealed files are open.
+/// The state that a log's segments share: their directory and the open files of sealed segments.
 #[derive(Debug)]
 pub(crate) struct LogFiles {
     dir: ArcSwap<PathBuf>,
@@ -54,7 +54,7 @@ pub(crate) struct LogFiles {
     segments: OnceLock<Weak<ArcSwap<Vec<Arc<Segment>>>>>,
 }
 
-/// Tells segments apart that have the same base offset, within one process.
+/// A process-wide id that distinguishes segments with the same base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentId(u64);
 
@@ -132,16 +132,16 @@ pub(crate) struct Segment {
     rebuilding: Mutex<()>,
     /// Its files are gone, or are about to go; their names may belong to another segment.
     gone: AtomicBool,
-    /// How often its batches were rewritten: indexes made of earlier ones are nobody's.
+    /// The number of times that its batches were rewritten. Indexes built from an earlier version are stale.
     rewritten: AtomicU64,
-    /// Its largest timestamp, once somebody has asked for it.
+    /// Its largest timestamp, cached on first use.
     newest: Mutex<Option<CachedMaxTimestamp>>,
     /// Set when the segment is replaced: its files lose their names.
     pinned: ArcSwapOption<Pinned>,
     sent: SentBytes,
 }
 
-/// What a replaced segment's last readers read from.
+/// The resources that a replaced segment keeps for its remaining readers.
 #[derive(Debug)]
 struct Pinned {
     file: Arc<File>,
@@ -235,8 +235,8 @@ impl Segment {
         Ok(file)
     }
 
-    /// Holds what readers need of a sealed segment, before its names become another's: whoever still
-    /// has the segment reads on undisturbed, and the file is gone when nobody has it any more.
+    /// Pins a sealed segment's file and indexes before a replacement takes its file names. Existing readers continue
+    /// undisturbed, and the file is freed when the last one finishes.
     pub(crate) fn pin(&self) -> Result<(), StorageError> {
         let (file, indexes) = (self.file()?, self.load_indexes()?);
         let aborted = self.with_aborted(<[_]>::to_vec)?;
@@ -247,7 +247,7 @@ impl Segment {
         Ok(())
     }
 
-    /// The names are this segment's after all.
+    /// Undoes the pin, because the segment was not replaced.
     pub(crate) fn unpin(&self) {
         self.gone.store(false, Ordering::Release);
         self.pinned.store(None);
@@ -395,8 +395,8 @@ impl Segment {
             .map_err(StorageError::io("read", &offsets))
     }
 
-    /// Makes the indexes of a sealed segment from its batches and replaces their files; unless the segment
-    /// was truncated or removed meanwhile: the files are then another's to write.
+    /// Rebuilds a sealed segment's indexes from its batches and replaces their files. The files are not written if the
+    /// segment was truncated or removed meanwhile.
     pub(crate) fn rebuild_indexes(&self) -> Result<SegmentIndexes, StorageError> {
         let _turn = self.rebuilding.lock();
         let rewritten = self.rewritten.load(Ordering::Acquire);
@@ -425,7 +425,7 @@ impl Segment {
         Ok(indexes)
     }
 
-    /// What a failed walk means for this segment.
+    /// Converts a scan error to a storage error for this segment.
     pub(crate) fn scan_error(&self, error: ScanError, position: u64) -> StorageError {
         match error {
             ScanError::Io(source) => StorageError::io("read", &self.path(FileKind::Log))(source),

@@ -19,18 +19,18 @@ const BATCH_MAX: usize = i32::MAX as usize;
 /// Why a batch cannot be cleaned. The log is left as it is.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {
-    /// What is inside it are not the records that its header declares.
+    /// The records do not match the batch header.
     #[error(transparent)]
     Records(#[from] WalkError),
     /// Its header names no codec.
     #[error(transparent)]
     Header(#[from] BatchError),
-    /// Compressed anew, it would take 2 GiB.
+    /// The recompressed batch would exceed 2 GiB.
     #[error("the batch grows beyond 2 GiB when it is compressed anew")]
     TooLarge,
 }
 
-/// What holds for all batches of a cleaning.
+/// The filter settings for all batches of one compaction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Filter<'a> {
     /// The newest offsets of the keys.
@@ -43,7 +43,7 @@ pub(crate) struct Filter<'a> {
     pub(crate) removal: RemovalBounds,
 }
 
-/// What is known of a batch before its records are looked at.
+/// The facts about a batch that are known before its records are read.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BatchContext {
     /// Its records are gone: aborted, or of a marker that has outlived its transaction.
@@ -54,7 +54,7 @@ pub(crate) struct BatchContext {
     pub(crate) lone_marker: bool,
 }
 
-/// What became of a batch.
+/// The result of filtering a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BatchDecision {
     /// It is gone.
@@ -77,7 +77,7 @@ pub(crate) struct Filtered {
     pub(crate) horizon_ms: Option<i64>,
 }
 
-/// What a first look at the records tells.
+/// The result of a first pass over a batch's records.
 #[derive(Clone, Copy, Debug)]
 struct RecordSummary {
     read: u64,

@@ -1,8 +1,8 @@
-//! Compaction of one log: its dirty part is read into a map of newest offsets, then group after group
-//! of its segments is written anew without what the map has superseded, and swapped in.
+//! Compaction of one log. The dirty part is read into a map of each key's latest offset. Each group of segments is then
+//! rewritten without the superseded records and swapped in.
 //!
-//! Runs on a cleaner's thread, one at a time for a log. It takes no lock while it reads and writes:
-//! appends, reads and flushes go on; a truncation or a deletion that crosses it makes it give up.
+//! It runs on a cleaner thread, one at a time per log, and holds no lock while it reads and writes. Appends, reads and
+//! flushes continue, and a concurrent truncation or deletion aborts it.
 
 mod cleaning;
 mod first_dirty;
@@ -34,7 +34,7 @@ use crate::{
     segment::Segment,
 };
 
-/// What a cleaning may use.
+/// The resources and limits for one compaction.
 #[derive(Clone, Copy, Debug)]
 pub struct CompactionResources<'a> {
     /// Bytes that the map of keys may take.
@@ -43,7 +43,7 @@ pub struct CompactionResources<'a> {
     pub load_factor: f64,
     /// Bytes read, and written, at once.
     pub io_buffer: u64,
-    /// The pace.
+    /// The I/O rate limiter.
     pub throttle: &'a Throttle,
     /// Ms since 1970: tombstones that are met for the first time stay for `delete.retention.ms` from here on.
     pub tombstones_from_ms: i64,
@@ -51,7 +51,7 @@ pub struct CompactionResources<'a> {
     pub stopping: &'a AtomicBool,
 }
 
-/// What a cleaning did.
+/// The statistics of one compaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Compacted {
     /// Below, each key has one record now: where the dirty part begins.
@@ -74,13 +74,13 @@ pub struct Compacted {
     pub segments_left: u64,
 }
 
-/// Why a cleaning ended early. The log is whole: groups that were swapped in stay so.
+/// The reason why a compaction ended early. The log stays consistent, and groups that were swapped in remain.
 #[derive(Debug, thiserror::Error)]
 pub enum CompactError {
-    /// It was told to, or the log was truncated, trimmed, closed or failed meanwhile.
+    /// It was stopped, or the log was truncated, trimmed, closed or failed meanwhile.
     #[error("the cleaning was interrupted")]
     Interrupted,
-    /// The disk refused, or what is on it is damaged.
+    /// A disk operation failed, or the data is corrupt.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// A batch's records cannot be read.
@@ -93,7 +93,7 @@ pub enum CompactError {
         /// What is wrong with it.
         source: FilterError,
     },
-    /// The cleaning met what it holds for impossible.
+    /// The compaction panicked.
     #[error("the cleaning panicked: {0}")]
     Panicked(String),
 }
@@ -104,10 +104,10 @@ impl Log {
         self.first_dirty.get()
     }
 
-    /// Says what the checkpoint file knew of [`Log::first_dirty_offset`] when the log was opened.
+    /// Restores [`Log::first_dirty_offset`] from the checkpoint file after the log is opened.
     ///
-    /// A log that lost its end is taken to be dirty from its start: what it is given anew up to `offset` was
-    /// never compacted here.
+    /// A log that lost its end is treated as dirty from its start, because the records that it refetches up to `offset`
+    /// were never compacted here.
     pub fn restore_first_dirty_offset(&self, offset: Offset) {
         if offset <= self.log_end_offset() {
             self.first_dirty.restore(offset);
@@ -146,8 +146,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<Dirtiness, StorageError> {
         self.check_open()?;
-        // The generation comes before anything else is looked at: whatever is cut from there on, `compact`
-        // notices.
+        // The generation is read first, so that `compact` detects any later truncation.
         let dirtiness = self.unless_crossed(|generation| self.dirtiness_at(generation, stable, now_ms))?;
         self.removals.set_time(now_ms);
         let expired_below = self
@@ -189,8 +188,8 @@ impl Log {
         Ok(plan::assess(&facts, &bounds, &config, now_ms))
     }
 
-    /// Compacts as much of what `dirtiness` calls cleanable as the map of keys holds, and notes how
-    /// far it came. `now_ms`, ms since 1970, is what delete horizons go by.
+    /// Compacts as much of the cleanable range in `dirtiness` as the key map can hold, and records the progress.
+    /// `now_ms` (ms since 1970) is compared with delete horizons.
     pub fn compact(
         &self,
         dirtiness: &Dirtiness,
@@ -207,7 +206,7 @@ impl Log {
                 .raise_removed_below(&self.files.dir(), dirtiness.removal.removed_below)?;
         }
         let (done, pending) = cleaning::run(self, dirtiness, now_ms, resources).map_err(|error| {
-            // What fails for want of files that were taken away says nothing about the log.
+            // An error caused by concurrently deleted files is not a failure of the log.
             let trimmed = || first(self) != began_with;
             let interrupted = match &error {
                 CompactError::Storage(error) if error.is_not_found() => {

@@ -1,5 +1,5 @@
-//! What goes on by itself: checkpoints, due flushes, retention, the expiry of idle producers,
-//! and replicas that are tried again.
+//! Background maintenance: checkpoints, scheduled flushes, retention, producer expiration and retries of offline
+//! replicas.
 
 use std::{
     fmt, io,
@@ -25,10 +25,10 @@ const SETTLING_INTERVAL: Duration = Duration::from_secs(1);
 const SIZES_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest wait for retention while a disk is full.
 const FULL_DISK_RETENTION_INTERVAL: Duration = Duration::from_secs(10);
-/// How often directories are looked at: a failing one is offline about this much later at the latest.
+/// The interval between directory probes, which bounds how long a failed directory stays online.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A thread and how to end it.
+/// A background thread and its stop signal.
 #[derive(Debug, Default)]
 pub(super) struct Background {
     signal: Arc<Signal>,
@@ -74,7 +74,7 @@ impl Background {
         }
     }
 
-    /// Lets the thread look at its work anew.
+    /// Wakes the thread so that it checks for work.
     pub(super) fn wake(&self) {
         self.signal.wake();
     }
@@ -87,13 +87,13 @@ impl Drop for Background {
 }
 
 impl Signal {
-    /// Ends every wait for good.
+    /// Ends all current and future waits.
     pub(super) fn stop(&self) {
         self.state.lock().stopped = true;
         self.changed.notify_all();
     }
 
-    /// Ends the waits that go on.
+    /// Ends the current waits.
     pub(super) fn wake(&self) {
         self.state.lock().woken = true;
         self.changed.notify_all();
@@ -112,7 +112,7 @@ impl Signal {
     }
 }
 
-/// What the thread does next, and when.
+/// The next due time of each maintenance task.
 #[derive(Debug)]
 struct Schedule {
     probe: Monotonic,
@@ -129,8 +129,8 @@ pub struct CleanupBounds {
     pub high_watermark: Offset,
     /// Retention deletes nothing at or above it.
     pub delete_below: Offset,
-    /// A follower waits for room, which it gets only when this log's start moves. It may hold the high watermark
-    /// inside a segment, so retention also deletes part of a segment.
+    /// Whether a follower's disk is full and gains space only when this log's start advances. The follower may hold the
+    /// high watermark inside a segment, so retention then also deletes part of a segment.
     pub follower_lacks_room: bool,
     /// Which markers and tombstones compaction may remove.
     pub removal: RemovalBounds,
@@ -154,10 +154,9 @@ impl fmt::Debug for Maintenance {
 }
 
 impl LogManager {
-    /// Starts the upkeep thread, the remover and the cleaners, which end with [`LogManager::close`] or with the
-    /// manager. Retention and compaction stay within the `bounds` of a
-    /// partition, and leave it alone if there are none. A second call does nothing. The error is that of a
-    /// system that gives no thread.
+    /// Starts the maintenance, remover and cleaner threads, which stop on [`LogManager::close`] or when the manager is
+    /// dropped. Retention and compaction stay within a partition's `bounds`, and skip a partition without any. A second
+    /// call does nothing. Fails if a thread cannot be spawned.
     pub fn background(
         self: &Arc<Self>,
         bounds: impl Fn(TopicPartition) -> Option<CleanupBounds> + Send + Sync + 'static,
@@ -222,15 +221,15 @@ impl LogManager {
 }
 
 impl LogManager {
-    /// Requests the flushes that are due by time or count, or that let recovery begin later, and
-    /// shows the remover who has deleted segments.
+    /// Requests the flushes that are due by time or count or that would advance the recovery point, and passes logs
+    /// with deleted segments to the remover.
     fn settle(&self, now_ms: i64) {
         self.report_cleaners();
         self.report_directories();
         let replicas = self.replicas.read();
         let logs = replicas.hosted.values().map(|hosted| &hosted.log);
         let pending: Vec<_> = logs.filter(|log| log.has_pending_work()).cloned().collect();
-        // Future logs are few, and flushed by whoever fills them.
+        // Future logs are few, and the code that copies into them flushes them.
         let futures = replicas.futures.values();
         let mut deleting: Vec<_> = futures.map(|future| Arc::downgrade(&future.log)).collect();
         drop(replicas);
@@ -247,7 +246,7 @@ impl LogManager {
     }
 }
 
-/// Nobody waits for the flush: a log that fails notes it by itself.
+/// A listener for flushes that have no waiter. A log records its own flush failure.
 #[derive(Debug)]
 struct NoopFlushListener;
 

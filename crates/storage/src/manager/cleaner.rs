@@ -1,8 +1,8 @@
-//! The cleaner threads: each takes the dirtiest log that no other has, compacts it, and notes how far.
+//! The cleaner threads. Each picks the dirtiest log that no other thread is cleaning, compacts it and records its
+//! progress.
 //!
-//! A log whose batches cannot be read, or over which a cleaner panics, is left alone until it is cut,
-//! built anew or opened again, and counted; where anything else goes wrong, all other logs come first, and
-//! it is tried again.
+//! A log with unreadable batches, or one that makes a cleaner panic, is counted as uncleanable and skipped until it is
+//! truncated, rebuilt or reopened. After any other error, the log is retried after all other logs.
 
 use std::{
     any::Any,
@@ -39,7 +39,7 @@ const NICENESS: i32 = 10;
 const BUFFER_MIN: u64 = 4096;
 /// No cleaner looks for work more often than this.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
-/// How long a log that could not be compacted lets others come first.
+/// How long a log has the lowest priority after a failed compaction.
 const POSTPONED_FOR: Duration = Duration::from_secs(60);
 
 /// `log.cleaner.*`. What belongs to a topic is in [`LogConfig`](crate::LogConfig).
@@ -77,13 +77,13 @@ impl Default for CleanerConfig {
 }
 
 impl CleanerConfig {
-    /// What one thread has of something that all share.
+    /// One thread's share of a total buffer size.
     fn share(&self, bytes: u64) -> u64 {
         bytes / self.threads.max(1) as u64
     }
 }
 
-/// The threads, and what they have agreed on.
+/// The cleaner threads and their shared state.
 #[derive(Debug)]
 pub(super) struct Cleaners {
     config: ArcSwap<CleanerConfig>,
@@ -96,7 +96,7 @@ pub(super) struct Cleaners {
     bounds: OnceLock<Bound>,
 }
 
-/// Up to where a log may be cleaned.
+/// The lookup for each log's cleanup bounds.
 struct Bound(Arc<BoundsLookup>);
 
 impl std::fmt::Debug for Bound {
@@ -107,7 +107,7 @@ impl std::fmt::Debug for Bound {
 
 #[derive(Debug)]
 struct State {
-    /// Logs that a thread is at.
+    /// Logs that are being cleaned.
     busy: HashSet<TopicPartition>,
     /// Logs that cannot be cleaned, and why.
     uncleanable: HashMap<TopicPartition, (Subject, String)>,
@@ -116,8 +116,7 @@ struct State {
     last_run: Instant,
 }
 
-/// What was found out about a log says nothing about one that takes its place, nor about what is left of
-/// it after a cut.
+/// Identifies a log instance and generation. A failure does not carry over to a replacement log or past a truncation.
 #[derive(Clone, Debug)]
 struct Subject {
     log: Weak<Log>,
@@ -186,7 +185,7 @@ impl Cleaners {
         self.state.lock().busy.len()
     }
 
-    /// Ends the threads and waits for them; a cleaning that goes on is given up.
+    /// Stops and joins the threads, aborting any running compaction.
     pub(super) fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
         self.signal.stop();
@@ -207,8 +206,8 @@ impl Drop for Cleaners {
 }
 
 impl LogManager {
-    /// Other settings for compaction, at once: threads come and go, cleanings that run keep theirs but
-    /// for the rate.
+    /// Applies new compaction settings immediately, starting or stopping threads as needed. A running compaction keeps
+    /// its old settings, except for the rate limit.
     pub fn set_cleaner_config(self: &Arc<Self>, config: CleanerConfig) -> io::Result<()> {
         if **self.cleaners.config.load() == config {
             return Ok(());
@@ -233,7 +232,7 @@ impl LogManager {
         self.spawn_cleaners()
     }
 
-    /// Starts the threads that are missing, once there is somebody to say what is committed.
+    /// Starts any missing threads, once the lookup for cleanup bounds is set.
     fn spawn_cleaners(self: &Arc<Self>) -> io::Result<()> {
         let mut threads = self.cleaners.threads.lock();
         let config = self.cleaners.config.load();
@@ -251,7 +250,7 @@ impl LogManager {
             let thread = thread::Builder::new()
                 .name(format!("ottla-log-cleaner-{index}"))
                 .spawn(move || {
-                    // On Linux this is the thread's alone. Where it is refused, the cleaner runs as everybody does.
+                    // On Linux this affects only the calling thread. If it fails, the cleaner runs at normal priority.
                     let _ = rustix::process::nice(NICENESS);
                     run(&manager, &signal, index);
                 })?;
@@ -260,7 +259,7 @@ impl LogManager {
         Ok(())
     }
 
-    /// Whether thread `index` is to end; it is forgotten then.
+    /// Whether thread `index` must stop. If so, it is removed from the thread list.
     fn retire_cleaner(&self, index: usize) -> bool {
         let mut threads = self.cleaners.threads.lock();
         let config = self.cleaners.config.load();
@@ -274,7 +273,7 @@ impl LogManager {
     /// Compacts the dirtiest log that is due, if there is one. Returns whether there was.
     pub(super) fn clean_dirtiest(&self, bounds: &BoundsLookup) -> bool {
         self.cleaners.state.lock().last_run = Instant::now();
-        // What it removes, it removes for its age too: tombstones, and what they have deleted.
+        // Compaction also deletes by age: tombstones and the records that they delete.
         let Some(now_ms) = self.config.deletion_clock.now_ms() else {
             return false;
         };
@@ -283,7 +282,7 @@ impl LogManager {
         };
         let cleaned = caught(|| self.clean(&chosen.log, &chosen.dirtiness, now_ms));
         if let Err(CompactError::Panicked(_)) = cleaned {
-            // It did not get to it itself. The log is still this thread's.
+            // The cleaning did not remove its own files. This thread still has the log reserved.
             chosen.log.remove_unfinished();
         }
         self.cleaners.state.lock().busy.remove(&chosen.partition);
@@ -293,12 +292,12 @@ impl LogManager {
         true
     }
 
-    /// Draws the consequences where a log could not be compacted, or not even asked.
+    /// Handles a failure to compact a log or to compute its dirtiness.
     fn put_off(&self, partition: TopicPartition, log: &Log, subject: Subject, error: &CompactError) {
         let dir = log.dir();
         let mut state = self.cleaners.state.lock();
         match error {
-            // It was cut, or is on its way out; or the log itself has told what happened to it.
+            // The log was truncated or is closing, or has already reported its own failure.
             CompactError::Interrupted
             | CompactError::Storage(StorageError::Closed { .. } | StorageError::Failed { .. }) => {
                 tracing::debug!(log = %dir.display(), %error, "compaction was interrupted");
@@ -328,14 +327,14 @@ impl LogManager {
             if !log.config().compact || log.has_failed() || self.is_moving(partition) {
                 continue;
             }
-            // Before it is asked anything: what is found out is about the log as it is now.
+            // Capture the identity first, so that any failure is attributed to the log's current state.
             let subject = Subject::of(&log);
             let may_clean = self.cleaners.state.lock().may_clean(&partition, &log);
             let dirtiness = match caught(|| dirtiness_of(&log, now_ms, bounds(partition))) {
                 Ok(Some(dirtiness)) => dirtiness,
                 Ok(None) => continue,
                 Err(error) => {
-                    // Where nothing is expected of it, that was told before.
+                    // Otherwise the failure has already been reported.
                     if may_clean {
                         self.put_off(partition, &log, subject, &error);
                     }
@@ -397,14 +396,14 @@ impl LogManager {
         Ok(())
     }
 
-    /// Shows how long ago a cleaner last looked for work.
+    /// Publishes the time since a cleaner last looked for work.
     pub(super) fn report_cleaners(&self) {
         let idle = self.cleaners.state.lock().last_run.elapsed();
         metrics::gauge!(metric_names::CLEANER_SECONDS_SINCE_LAST_RUN).set(idle.as_secs_f64());
     }
 }
 
-/// How dirty a log is; `None` where nobody can say up to where it may be cleaned.
+/// The log's dirtiness, or `None` if its cleanup bounds are unknown.
 fn dirtiness_of(
     log: &Log,
     now_ms: i64,
@@ -430,8 +429,8 @@ fn dirtiness_of(
     Ok(Some(log.dirtiness(high_watermark, removal, now_ms)?))
 }
 
-/// Makes an error of a panic: it must cost neither the thread nor the other logs their cleaning. The log
-/// is not cleaned again, and what others see of it changes in one step at the end of a swap.
+/// Converts a panic to an error, so that the thread survives to clean other logs. This is safe because the log is not
+/// cleaned again, and its visible state changes in one step at the end of a swap.
 fn caught<T>(work: impl FnOnce() -> Result<T, CompactError>) -> Result<T, CompactError> {
     panic::catch_unwind(AssertUnwindSafe(work))
         .unwrap_or_else(|payload| Err(CompactError::Panicked(message_of(&*payload))))

@@ -1,8 +1,8 @@
-//! Which segments every log had when its log directory was closed: what is gone since, somebody has removed.
+//! Records each log's segments at a clean shutdown, to detect segments that were removed externally.
 //!
-//! A log that was closed properly is opened without a look at its batches, and a hole below the recovery point may be
-//! what a crash has left of a retention. So nothing else would tell that segments were deleted by hand. The file is bound
-//! to the clean-shutdown marker by its checksum: an earlier version that was here since writes another marker.
+//! A cleanly closed log is opened without a scan, and a gap below the recovery point could come from interrupted
+//! retention, so nothing else would detect a manual deletion. The clean-shutdown marker contains this file's checksum.
+//! If an earlier version has run since, its marker does not, and the file is ignored.
 
 use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
@@ -16,13 +16,13 @@ use crate::{
 
 /// In a log directory: a line for each partition, with base offset and bytes of each of its segments.
 const FILE: &str = "closed-segments";
-/// In a partition's directory that segments are missing from, until somebody says that it is to go on without them.
+/// A file in a partition directory with missing segments. An operator removes it to continue without them.
 const MISSING: &str = "segments-missing";
 
 /// Base offset and bytes of each segment of a log, in order.
 pub(super) type Segments = Vec<(Offset, u64)>;
 
-/// What the file says.
+/// The contents of the file.
 pub(super) type ClosedSegments = BTreeMap<PartitionName, Segments>;
 
 /// Writes the file of a log directory all of whose logs are closed; its checksum is for the marker.
@@ -41,7 +41,8 @@ pub(super) fn store<'a>(
     Ok(crc32c::crc32c(text.as_bytes()))
 }
 
-/// What the file says, where the marker names it by its checksum; nothing where that is not so. It counts for one start.
+/// Reads the file if its checksum matches the marker's, and otherwise returns an empty map. It is valid for one
+/// startup.
 pub(super) fn take(dir: &Path, checksum: Option<u32>) -> ClosedSegments {
     let path = dir.join(FILE);
     let bytes = read_if_present(&path).unwrap_or_else(|error| {
@@ -66,8 +67,8 @@ fn parse(line: &str) -> Option<(PartitionName, Segments)> {
     Some(((topic, partition), segments))
 }
 
-/// What is missing of a log that had the segments `closed` and has those that are `found`, as ranges of offsets; but for
-/// its end, which recovery misses by itself.
+/// The offset ranges that were in the `closed` segments but are not in those `found`. A missing end is excluded,
+/// because recovery detects it.
 pub(super) fn missing(closed: &[(Offset, u64)], found: &[(Offset, u64)]) -> Vec<(Offset, Offset)> {
     let last = found.last().map(|&(base, _)| base);
     let ends = closed.iter().skip(1).map(|&(base, _)| base);
@@ -87,7 +88,7 @@ pub(super) fn missing(closed: &[(Offset, u64)], found: &[(Offset, u64)]) -> Vec<
     missing
 }
 
-/// Notes in the partition's directory what it misses, so that later starts know it too.
+/// Records the missing ranges in the partition's directory for later startups.
 pub(super) fn note_missing(dir: &Path, missing: &[(Offset, Offset)]) -> io::Result<()> {
     let ranges: Vec<String> = missing
         .iter()
@@ -96,7 +97,7 @@ pub(super) fn note_missing(dir: &Path, missing: &[(Offset, Offset)]) -> io::Resu
     write_atomically(&dir.join(MISSING), (ranges.join(", ") + "\n").as_bytes())
 }
 
-/// Why the partition in this directory is not to be opened, where it says that it misses segments.
+/// The reason not to open this partition, if its directory records missing segments.
 pub(super) fn refusal(dir: &Path, (topic, partition): &PartitionName) -> Option<String> {
     let path = dir.join(MISSING);
     let text = read_if_present(&path).unwrap_or_else(|error| {

@@ -1,8 +1,8 @@
-//! The clock by which data is deleted for its age: one that the rest of the cluster agrees with.
+//! The clock for time-based deletion, which must agree with the rest of the cluster.
 //!
-//! A machine that boots with a wrong clock would find all of its data a month old, and delete what every other
-//! replica keeps. So nothing here asks the machine's clock for that: whoever opens the manager says by which
-//! clock data may go, and says nothing while that is not known.
+//! A machine that boots with a wrong clock could consider all its data expired and delete what the other replicas keep.
+//! So deletion never reads the system clock directly. The manager's owner supplies a clock, which returns no time while
+//! the time is uncertain.
 
 use std::{
     fmt::Debug,
@@ -11,23 +11,21 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// A step of the wall clock that is worth a line in the log.
+/// The smallest wall-clock jump that is logged.
 const NOTABLE_JUMP_MS: i64 = 60_000;
 
-/// Tells the time by which data may be deleted for its age: retention, and what compaction removes. It is asked
-/// often and must not block.
+/// The time source for retention and for removals by compaction. It is called often and must not block.
 pub trait DeletionClock: Debug + Send + Sync {
-    /// Milliseconds since 1970 by which data may be deleted; `None`: not known, nothing is deleted by age.
+    /// The time for deletion, in ms since 1970. `None` means that the time is unknown and nothing is deleted by age.
     fn now_ms(&self) -> Option<i64>;
 
-    /// Milliseconds since 1970, as most of the cluster has it: what gets a term to live, such as a tombstone, gets it from
-    /// here on. By a clock that is behind, the term would be over as soon as that one is put right.
+    /// The time according to most of the cluster, in ms since 1970. Lifetimes, such as a tombstone's, start from it.
+    /// With a slow local clock, they would expire as soon as that clock was corrected.
     fn cluster_ms(&self) -> i64;
 }
 
-/// The machine's own clock, for those who have no cluster around them: as of its making, carried on evenly, or the
-/// wall clock where that is earlier. Were the wall clock put forward by a year, all data would be a year old
-/// at once; so only time that has really passed counts. Put back, it deletes later.
+/// A [`DeletionClock`] for use without a cluster. It returns its creation time plus the monotonic time since, or the
+/// wall clock if that is earlier. A forward jump therefore expires nothing, and a backward jump delays deletion.
 #[derive(Debug)]
 pub struct WallClock {
     started_wall_ms: i64,
@@ -81,7 +79,7 @@ impl DeletionClock for WallClock {
     }
 }
 
-/// Milliseconds since 1970, as this machine has it: for what deletes nothing.
+/// The system time in ms since 1970. Do not use it for deletion.
 pub(super) fn wall_clock_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

@@ -1,8 +1,8 @@
-//! Making the directories of new logs: one with three fsyncs, or many with two syncs for all.
+//! Creating the directories of new logs: one with three fsyncs, or a batch with two syncs in total.
 //!
-//! Either way a directory is made under another name, gets its partition's name once its topic id is durable, and has its log
-//! opened once that name is durable. So no partition's directory is ever without its id, and no checkpoint names one that a
-//! power loss could take back. What a crash leaves under the other name, the next start removes.
+//! A directory is created under a temporary name, renamed once its topic id is durable, and opened once the rename is
+//! durable. So a partition directory always has its id, and no checkpoint lists a directory that a power loss could
+//! undo. The next startup removes temporary directories left by a crash.
 
 use std::{
     fs,
@@ -41,7 +41,7 @@ impl NewLog {
     }
 }
 
-/// A directory that does not have its partition's name yet, and goes unless it gets it.
+/// A new directory with a temporary name. It is removed on drop unless it has been renamed.
 struct TemporaryLogDir(Option<PathBuf>);
 
 impl TemporaryLogDir {
@@ -66,9 +66,9 @@ impl Drop for TemporaryLogDir {
 }
 
 impl LogManager {
-    /// Creates many logs in the directory `home` ahead of [`LogManager::create`], which is still to be called for each: it then
-    /// finds the log, or does what was left undone here and tells the error. That is everything where they are few, or where the
-    /// kernel or the file system has no dependable `syncfs`.
+    /// Creates many logs in the directory `home` as a batch. [`LogManager::create`] must still be called for each: it
+    /// finds the log, or finishes the work and reports any error. This method does nothing if there are few logs or if
+    /// `syncfs` is unreliable on this kernel or file system.
     pub fn create_ahead(&self, home: DirectoryId, logs: Vec<NewLog>) {
         let directory = self.online(home).filter(|&at| self.directories[at].has_syncfs());
         if let Some(directory) = directory
@@ -84,12 +84,12 @@ impl LogManager {
         directory: usize,
         mut logs: Vec<NewLog>,
     ) -> Result<(), StorageError> {
-        // Whoever locks several names does so in their order.
+        // Names are always locked in sorted order.
         logs.sort_by_cached_key(NewLog::name);
         logs.dedup_by_key(|log| log.name());
         let _held: Vec<_> = logs.iter().map(|log| self.names.lock(&log.name())).collect();
         let home = &self.directories[directory];
-        // `syncfs` tells of what has failed since its descriptor was opened.
+        // `syncfs` reports only failures that occurred after its descriptor was opened.
         let file_system = disk::open(home.path())?;
         let mut unnamed = Vec::with_capacity(logs.len());
         for log in logs {
@@ -117,12 +117,12 @@ impl LogManager {
             return Err(error);
         }
         let opened = named.iter().map(|log| self.open_new(directory, log).map(drop));
-        // All of them, whatever becomes of one.
+        // Open all of them, even if one fails.
         opened.fold(renamed, Result::and)
     }
 
-    /// Whether there is nothing of the replica here, and it belongs into `directory`. What is known under its id is not looked at:
-    /// whoever calls [`LogManager::create`] may first want it gone.
+    /// Whether the replica is new and belongs in `directory`. An existing entry for its id is not examined, because the
+    /// caller of [`LogManager::create`] may want to remove it first.
     fn is_new_in(&self, directory: usize, log: &NewLog) -> bool {
         let name = log.name();
         let is_known = {
@@ -174,7 +174,7 @@ impl LogManager {
         self.host(log.partition, opened, name, directory)
     }
 
-    /// The directory is there and says whose it is; only its log does not open yet.
+    /// Records a replica whose directory and topic id exist but whose log failed to open.
     fn leave_unopened(&self, directory: usize, log: &NewLog, error: &StorageError) {
         let (home, name) = (&self.directories[directory], log.name());
         let offline = Offline {

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{disk, gradual_removal, log::Log};
 
-/// With nothing to do; whoever brings work wakes it.
+/// The idle wait. New work wakes the thread.
 const REST: Duration = Duration::from_secs(3600);
 
 /// The thread and its work.
@@ -24,23 +24,23 @@ const REST: Duration = Duration::from_secs(3600);
 pub(super) struct Remover {
     pub(super) thread: Background,
     directories: Mutex<Vec<Removal>>,
-    /// Those with deleted segments, whose delay may be over.
+    /// Logs with deleted segments whose delay may have passed.
     logs: Mutex<Vec<Weak<Log>>>,
 }
 
-/// A directory that has lost its name and goes when its time has come.
+/// A renamed directory that is scheduled for removal.
 #[derive(Debug)]
 struct Removal {
     path: PathBuf,
     due: Monotonic,
-    /// The log that it was, where that is known: whoever still has it may be reading.
+    /// Its log, if known. Remaining holders may still be reading it.
     log: Option<Weak<Log>>,
     /// An attempt has failed, so the next one waits even if the disk is full.
     is_retry: bool,
 }
 
 impl Remover {
-    /// Has these logs looked at, in place of those that have not had their turn.
+    /// Replaces the list of logs to check for deleted segments.
     pub(super) fn look_at(&self, logs: Vec<Weak<Log>>) {
         if !logs.is_empty() {
             *self.logs.lock() = logs;
@@ -122,8 +122,8 @@ impl LogManager {
         }
     }
 
-    /// Removes the directories whose time has come by `now`; one that cannot be removed is tried again. What a close leaves, the
-    /// next start finds.
+    /// Removes the directories that are due at `now`, and reschedules those that fail. The next startup finds any that
+    /// remain at shutdown.
     pub(super) fn remove_due(&self, now: Monotonic) {
         let due: Vec<Removal> = {
             let mut removals = self.remover.directories.lock();
@@ -153,7 +153,8 @@ impl LogManager {
         }
     }
 
-    /// Where nobody can be reading them. What is left goes with the directory, and errors are told then.
+    /// Removes the files gradually if they have no readers. The directory's removal handles the rest and reports
+    /// errors.
     fn remove_files_gradually(&self, Removal { path, log, .. }: &Removal) {
         if log.as_ref().is_none_or(|log| log.strong_count() > 0) {
             return;
@@ -165,8 +166,8 @@ impl LogManager {
         }
     }
 
-    /// Has the checkpoint files forget what was put aside, before nothing is left that shows that it was: the
-    /// next start would miss it. On a full disk they cannot be written, and the removal must not wait.
+    /// Drops released names from the checkpoint files before their directories are removed, or the next startup would
+    /// report them as missing. On a full disk the files cannot be written, and the removal proceeds anyway.
     fn forget_given_up(&self) {
         for (directory, home) in self.directories.iter().enumerate() {
             if home.has_given_up()

@@ -1,7 +1,7 @@
-//! Replicas that lacked only space or descriptors: asked for once, they are tried again until they are here.
+//! Retries replicas that failed to open for lack of disk space or file descriptors, until they open.
 //!
-//! Each waits longer after every failure, and with it all that would fail for the same reason. The upkeep thread takes
-//! one at a time: a log may take long to recover, and other work is due meanwhile.
+//! The backoff grows after each failure, and also delays replicas that would fail for the same reason. The maintenance
+//! thread retries one replica at a time, because recovery can be slow and other tasks are due meanwhile.
 
 use std::{
     collections::HashMap,
@@ -16,10 +16,10 @@ use protocol::{DirectoryId, TopicPartition};
 use super::{LogManager, Monotonic};
 use crate::{checkpoint::PartitionName, error::StorageError, log::Log, log_config::LogConfig};
 
-/// The first pause, which doubles up to the second.
+/// The initial and the maximum backoff. It doubles after each failure.
 const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 
-/// A replica that was asked for and could not be had.
+/// A requested replica that could not be opened or created.
 #[derive(Clone, Debug)]
 struct PendingRetry {
     name: PartitionName,
@@ -29,7 +29,7 @@ struct PendingRetry {
     pause: Duration,
 }
 
-/// Replicas to try again, and who wants to know when one is here.
+/// The replicas to retry, and the listener to notify when one opens.
 #[derive(Default)]
 pub(super) struct Retries {
     wanted: Mutex<HashMap<TopicPartition, PendingRetry>>,
@@ -45,15 +45,15 @@ impl fmt::Debug for Retries {
 }
 
 impl LogManager {
-    /// Has `listener` called with every replica that [`LogManager::create`] could not open or make for want of space or
-    /// descriptors, and that is here now: `create` gives its log. On the upkeep thread, without any lock held; it must be
-    /// short. The first listener stays.
+    /// Registers a listener for replicas that [`LogManager::create`] could not open or create for lack of disk space or
+    /// file descriptors, and that a retry has now opened. `create` then returns the log. The listener runs on the
+    /// maintenance thread with no lock held, and must be quick. Only the first listener is kept.
     pub fn on_replica_recovered(&self, listener: impl Fn(TopicPartition) + Send + Sync + 'static) {
-        // A second listener would be a mistake of the caller's that costs only itself.
+        // A second listener is a caller's bug, and is ignored.
         let _ = self.retries.listener.set(Box::new(listener));
     }
 
-    /// Takes in how [`LogManager::create`] went. The caller holds the lock on the name.
+    /// Records the result of [`LogManager::create`]. The caller holds the name lock.
     pub(super) fn note_outcome(
         &self,
         partition: TopicPartition,
@@ -78,12 +78,12 @@ impl LogManager {
         self.background.wake();
     }
 
-    /// Nobody asks for the replica any more.
+    /// Cancels the replica's retries.
     pub(super) fn want_no_longer(&self, partition: TopicPartition) {
         self.retries.wanted.lock().remove(&partition);
     }
 
-    /// The name of a replica that is asked for and not here.
+    /// The name of a replica with a pending retry.
     pub(super) fn wanted_name(&self, partition: TopicPartition) -> Option<PartitionName> {
         let wanted = self.retries.wanted.lock();
         wanted.get(&partition).map(|wanted| wanted.name.clone())
@@ -94,7 +94,7 @@ impl LogManager {
         self.retries.wanted.lock().values().map(|wanted| wanted.due).min()
     }
 
-    /// Tries the replica again whose turn it is, if that has come by `now`.
+    /// Retries the next replica if it is due at `now`.
     pub(super) fn retry_due(&self, now: Monotonic) {
         let Some((partition, wanted)) = self.first_due(now) else {
             return;
@@ -104,7 +104,7 @@ impl LogManager {
         } = &wanted;
         let outcome = {
             let _held = self.names.lock(name);
-            // It may have been deleted, or asked for by somebody else, until the name was free.
+            // It may have been deleted or opened while this thread waited for the name lock.
             if self.wanted_name(partition).is_none() {
                 return;
             }
@@ -134,7 +134,7 @@ impl LogManager {
         first.map(|(&id, wanted)| (id, wanted.clone()))
     }
 
-    /// Doubles the replica's pause, and has all others wait for as long that lack the same.
+    /// Doubles the replica's backoff, and applies the same delay to the others that lack the same resource.
     fn postpone(&self, partition: TopicPartition, error: &StorageError, now: Monotonic) {
         let full = match error {
             StorageError::NoSpace { path, .. } => {

@@ -1,4 +1,4 @@
-//! One cleaning under way: the map of the dirty part's keys, and the segments written anew by it.
+//! One compaction run: builds the key map of the dirty part and rewrites the segments with it.
 
 use std::{
     cell::Cell,
@@ -45,8 +45,8 @@ type LastOf = HashMap<ProducerId, (ProducerEpoch, Option<Offset>)>;
 struct LastBatches {
     /// As of the log's end.
     at_end: LastOf,
-    /// As of where the cleaning ends at the latest, where that may be another batch. What lies behind is
-    /// not all committed: a truncation may take it, and then a producer's last batch is this one.
+    /// The last batches as of the cleaning's upper limit, if they may differ. Later batches may be uncommitted, and a
+    /// truncation would make these the last again.
     below: LastOf,
 }
 
@@ -68,7 +68,7 @@ struct Cleaning<'a> {
     slice_began: Cell<Instant>,
 }
 
-/// What the batches tell of those behind them, while segments are written anew.
+/// The state carried from batch to batch while segments are rewritten.
 struct RewriteState {
     transactions: Transactions,
     /// Of the last batch.
@@ -88,7 +88,7 @@ pub(super) fn run(
     if log.generation() != dirtiness.generation {
         return Err(CompactError::Interrupted);
     }
-    // An aborted transaction may end where nothing is cleaned yet: its records count no less as such.
+    // A transaction's records are aborted even if its marker is beyond the cleaned range.
     let mut aborted = Vec::new();
     for segment in all.iter() {
         segment.with_aborted(|entries| aborted.extend_from_slice(entries))?;
@@ -127,7 +127,7 @@ impl LastBatches {
         let mut below = LastOf::new();
         if at_end.values().any(behind) {
             below = log.producers_as_of(limit)?.last_batches();
-            // Who is forgotten at the end stays forgotten.
+            // A producer that has expired at the log end stays expired.
             below.retain(|id, _| at_end.contains_key(id));
         }
         Ok(Self { at_end, below })
@@ -176,8 +176,8 @@ impl Cleaning<'_> {
         }
     }
 
-    /// Calls `each` with every batch of a segment from `position` on, in order, until it breaks. Of one that
-    /// `is_unwanted` it gets the header alone.
+    /// Calls `each` with every batch of a segment from `position` on, in order, until it breaks. For a batch that
+    /// `is_unwanted`, only the header is passed.
     fn batches(
         &self,
         Sealed { segment, end }: &Sealed,
@@ -198,7 +198,7 @@ impl Cleaning<'_> {
                 Ok(None) => return Ok(()),
                 Err(error) => return Err(segment.scan_error(error, scanner.position()).into()),
             };
-            // Neighbours are what proves the base offset: it lies outside the checksum.
+            // The checksum does not cover the base offset, so validate it against the previous batch.
             if header.base_offset < next {
                 let damage = Damage::OffsetWentBack {
                     expected: next,
@@ -307,8 +307,8 @@ impl Cleaning<'_> {
         Ok((map, survivors))
     }
 
-    /// Writes `segments` anew, group by group, from the oldest on: a tombstone is never gone while a
-    /// record that it deletes is there.
+    /// Rewrites `segments` group by group, oldest first, so that a tombstone is never removed before the records that
+    /// it deletes.
     fn clean(
         &mut self,
         mut segments: Vec<Sealed>,
@@ -334,7 +334,7 @@ impl Cleaning<'_> {
             map,
             survivors,
             now_ms,
-            // The time by which things go may be that of a clock that is behind.
+            // The deletion clock may be slow.
             horizon_ms: now_ms
                 .max(self.resources.tombstones_from_ms)
                 .saturating_add(config.delete_retention_ms()),
@@ -342,7 +342,7 @@ impl Cleaning<'_> {
         };
         let end = segments.last().map_or(Offset::ZERO, |last| last.end);
         for group in plan::group(&facts, end, &config) {
-            // Who lets go of a replaced segment frees its disk space.
+            // Dropping a replaced segment frees its disk space.
             let old: Vec<_> = segments.drain(..group.len()).collect();
             self.done.segments_read += old.len() as u64;
             self.done.segments_left += 1;
@@ -465,7 +465,7 @@ impl Cleaning<'_> {
             .or_else(|| frees_marker.then_some(filter.horizon_ms))
     }
 
-    /// What holds for a batch as a whole.
+    /// Computes the facts that apply to a whole batch.
     fn standing(
         &self,
         header: &BatchHeader,
@@ -473,8 +473,8 @@ impl Cleaning<'_> {
         filter: &Filter<'_>,
         passed: &mut RewriteState,
     ) -> Result<BatchContext, FilterError> {
-        // Where an epoch begins is known from its first batch: to a follower that has nothing else, and to
-        // a recovery that walks the batches.
+        // Keep the first batch of each leader epoch. An empty follower and a recovery scan learn the epoch's start from
+        // it.
         let begins_epoch = passed.epoch.replace(header.leader_epoch) != Some(header.leader_epoch);
         let is_last = self.last_batches.include(header);
         let keep_empty = begins_epoch || is_last;
@@ -482,7 +482,7 @@ impl Cleaning<'_> {
             let lone_marker = passed.transactions.on_marker(header, marker_of(batch, header)?);
             let over = filter.may_remove(header, header.last_offset());
             return Ok(BatchContext {
-                // The last word about a producer also says which coordinator had it.
+                // A producer's last marker also carries its coordinator epoch.
                 discard_records: lone_marker && over && !is_last,
                 keep_empty,
                 lone_marker,

@@ -40,7 +40,7 @@ pub(super) const INDEXES: [FileKind; 3] = [
     FileKind::TransactionIndex,
 ];
 
-/// The path of a segment's file under a name that says that it does not count yet.
+/// The path of a segment file with a temporary suffix.
 pub(super) fn suffixed(dir: &Path, kind: FileKind, base: Offset, suffix: &str) -> PathBuf {
     let mut path: OsString = kind.path(dir, base).into();
     path.push(suffix);
@@ -73,8 +73,8 @@ impl Log {
         let base = old[0].base();
         // All that can fail without consequence comes first.
         let directory = disk::open(&dir)?;
-        // Producers are known from the snapshots above: a checkpoint from before would have recovery drop them, and replay
-        // what is not there any more.
+        // Producer state comes from the snapshots above. With an older checkpoint, recovery would drop them and replay
+        // batches that no longer exist.
         if !self.own_checkpoint.covers(end) {
             let bounds = self.bounds();
             self.own_checkpoint.tell(&dir, bounds, bounds)?;
@@ -116,7 +116,7 @@ impl Log {
             must_rename(FileKind::Log, SWAP_SUFFIX, "")?;
             disk::sync_open_dir(&directory, &dir)
         };
-        // Half way the names on the disk are nobody's: only recovery knows what to make of them.
+        // After a partial swap, only recovery can make the files consistent.
         finish().map_err(|error: StorageError| self.fail(&error))?;
 
         let new = Arc::new(Segment::existing(&self.files, base, size));
@@ -132,7 +132,7 @@ impl Log {
         Ok(true)
     }
 
-    /// Removes what a cleaning has written and what did not come to count.
+    /// Removes a compaction's output that was not swapped in.
     pub(super) fn remove_cleaned(&self, base: Offset) {
         let dir = self.files.dir();
         for kind in [FileKind::Log].into_iter().chain(INDEXES) {
@@ -145,8 +145,8 @@ impl Log {
 }
 
 impl Log {
-    /// Removes what a cleaning that did not come to its end has written and what does not count yet. To be
-    /// called while nobody cleans the log. A swap that was begun is left to the next start.
+    /// Removes the output of an interrupted compaction. Call it only while the log is not being cleaned. A swap in
+    /// progress is left to the next startup.
     pub(crate) fn remove_unfinished(&self) {
         let dir = self.files.dir();
         let Ok(entries) = disk::list(&dir) else {
@@ -173,8 +173,8 @@ fn remove(dir: &Path, base: Offset) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Finishes the swaps that a crash has interrupted, and removes what had not come to count. Called
-/// before anything else looks at the directory; a crash in here is finished by the next call. Returns what is in it then.
+/// Completes swaps that a crash interrupted and removes unfinished output, then returns the directory's entries. It
+/// runs before anything else reads the directory. If it crashes, the next call finishes the work.
 pub(in crate::log) fn complete(dir: &Path) -> Result<Vec<DirEntry>, StorageError> {
     let entries = disk::list(dir)?;
     let names: Vec<OsString> = entries.iter().map(DirEntry::file_name).collect();
