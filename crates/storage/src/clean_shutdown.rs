@@ -1,11 +1,11 @@
-//! How the last process left a log directory: the clean-shutdown marker, the kernel it ran on, and its broker epoch.
+//! Three small checksummed files, specific to Ottla, that record how a log directory was last used.
 //!
-//! Three small checksummed files of our own. `clean-shutdown` is written last of all by a process that
-//! closed every log, and removed first of all by the next; it bears the broker epoch of
-//! that run (KIP-966). `last-broker-epoch` bears that epoch from the registration on, and stays: a directory with an older one
-//! than the controller remembers is a copy from the past. `last-boot` bears the kernel's boot id from when the
-//! controller knows what an earlier stop may have lost: after an unclean stop the same id means that the page cache
-//! survived, and that nothing is left to be told.
+//! - `clean-shutdown` is written last by a process that closed every log, and removed first by the next. It contains
+//!   that run's broker epoch (KIP-966).
+//! - `last-broker-epoch` is written at registration and kept. A directory with an older epoch than the controller's is
+//!   an old copy.
+//! - `last-boot` contains the kernel's boot id, and is written once the controller knows of any earlier data loss.
+//!   After an unclean shutdown, the same id means that the page cache survived and there is no loss to report.
 
 use std::{fs, io, path::Path};
 
@@ -20,17 +20,16 @@ const MARKER: &str = "clean-shutdown";
 const LAST_BOOT: &str = "last-boot";
 const LAST_EPOCH: &str = "last-broker-epoch";
 
-/// What a cleanly stopped process left behind.
+/// The contents of the clean-shutdown marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CleanShutdown {
     /// The epoch under which the broker was registered, if it was.
     pub broker_epoch: Option<BrokerEpoch>,
-    /// The checksum of the file that says which segments there were; an earlier version writes none.
+    /// The checksum of the `closed-segments` file. Earlier versions write none.
     pub segments: Option<u32>,
 }
 
-/// The kernel's boot id, which changes with every boot. Empty where the kernel does not tell: then
-/// every start counts as another boot, which is the safe side.
+/// The kernel's boot id. It is empty if unavailable, and every startup is then safely treated as a reboot.
 pub fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id")
         .map(|id| id.trim().to_owned())
@@ -69,27 +68,27 @@ pub fn take_marker(dir: &Path) -> io::Result<Option<CleanShutdown>> {
     Ok(marker)
 }
 
-/// Forgets on which kernel run `dir` was used last.
+/// Removes the boot id from `dir`.
 pub fn forget_last_boot(dir: &Path) -> io::Result<()> {
     remove_durably(&dir.join(LAST_BOOT))
 }
 
-/// Notes that a process on the kernel run `boot_id` uses `dir` from now on.
+/// Records `boot_id` in `dir`.
 pub fn write_last_boot(dir: &Path, boot_id: &str) -> io::Result<()> {
     store_checked(&dir.join(LAST_BOOT), &[("boot.id", boot_id.to_owned())])
 }
 
-/// The kernel run on which `dir` was last used, `None` when nothing readable says so.
+/// The boot id recorded in `dir`, or `None` if it is missing or unreadable.
 pub fn read_last_boot(dir: &Path) -> io::Result<Option<String>> {
     Ok(read_if_present(&dir.join(LAST_BOOT))?.and_then(|bytes| load(&bytes, "boot.id")))
 }
 
-/// Notes that the broker uses `dir` under `epoch` from now on.
+/// Records the broker epoch in `dir`.
 pub fn write_last_epoch(dir: &Path, epoch: BrokerEpoch) -> io::Result<()> {
     store_checked(&dir.join(LAST_EPOCH), &[("broker.epoch", epoch.to_string())])
 }
 
-/// The broker epoch under which `dir` was last in use, `None` when nothing readable says so.
+/// The broker epoch recorded in `dir`, or `None` if it is missing or unreadable.
 pub fn read_last_epoch(dir: &Path) -> io::Result<Option<BrokerEpoch>> {
     let epoch = read_if_present(&dir.join(LAST_EPOCH))?
         .and_then(|bytes| load(&bytes, "broker.epoch")?.parse().ok())

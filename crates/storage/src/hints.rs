@@ -1,8 +1,8 @@
-//! High-watermark hints in sled: what a restarted broker believes until it is told.
+//! High-watermark hints in sled, which a restarted broker uses until it learns the real values.
 //!
-//! sled is not power-loss safe, so nothing here is ever relied on: a hint that is missing means "begin
-//! at the log start", one that is too old is merely late, and one beyond the log's end is bounded by
-//! whoever uses it. A store that does not open is deleted and begun anew.
+//! sled is not safe against power loss, so correctness never depends on a hint. A missing hint means the log start
+//! offset, a stale one only causes a delay, and the caller caps one that exceeds the log end offset. A store that fails
+//! to open is deleted and recreated.
 
 use std::{fs, io, panic, path::Path};
 
@@ -10,11 +10,11 @@ use protocol::{Offset, TopicPartition};
 
 /// Bytes of cache; sled's own default is a gibibyte.
 const CACHE_BYTES: u64 = 4 << 20;
-/// Layout of keys and values; another one begins the store anew.
+/// The format of keys and values. A store with another format is recreated.
 const FORMAT: &[u8] = b"hints-1";
 const FORMAT_KEY: &[u8] = b"format";
 
-/// The hint store could not be used. Whoever gets this goes on without hints.
+/// An error of the hint store. The caller continues without hints.
 #[derive(Debug, thiserror::Error)]
 pub enum HintError {
     /// sled reported an error.
@@ -38,7 +38,7 @@ impl HintStore {
     /// Opens the store in the directory `path`, which it has for itself; creates it, and creates it
     /// anew when what is there does not open or is of another format.
     pub fn open(path: &Path) -> Result<Self, HintError> {
-        // sled checks damaged files with assertions too: a panic while it opens is one more way of not opening.
+        // sled may panic on damaged files, so a panic counts as a failure to open.
         match panic::catch_unwind(|| Self::open_existing(path)).unwrap_or(Err(HintError::Panicked)) {
             Ok(Some(store)) => return Ok(store),
             Ok(None) => tracing::info!(path = %path.display(), "hint store of another format begun anew"),

@@ -1,4 +1,4 @@
-//! What one log is told about itself: the storage part of a topic's configuration.
+//! The storage settings from a topic's configuration.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! Reads that the page cache answers, on the caller's thread.
+//! Non-blocking reads from the page cache, on the caller's thread.
 //!
-//! Nothing here waits for the disk or reports an error. Whatever is unusual (a page that is missed, a closed file, a gap, damage,
-//! a file system without `RWF_NOWAIT`) ends in `None`, and [`Log::read`] deals with it.
+//! These reads never wait for the disk or return an error. In any unusual case (a cache miss, a closed file, a gap,
+//! corruption, a file system without `RWF_NOWAIT`) they return `None`, and the caller falls back to [`Log::read`].
 
 use std::{fs::File, ops::Range, sync::Arc, time::Instant};
 
@@ -24,24 +24,24 @@ use crate::segment::Segment;
 
 /// The most that is copied and verified on the caller's thread: the usual `max.partition.fetch.bytes`.
 const COPY_BYTES_MAX: usize = (1 << 20) + INDEX_SLACK;
-/// Less is cheaper to copy into the answer than to send by a call of its own.
+/// Smaller reads are cheaper to copy into the response than to send with a separate system call.
 const FILE_BYTES_MIN: usize = 64 << 10;
 /// Reading a header costs as much as copying so many bytes: smaller batches are copied.
 const BYTES_PER_HEADER: u64 = 4 << 10;
-/// Headers that are read before the batches are judged by their size.
+/// The number of headers read before the average batch size is checked.
 const HEADERS_MIN: u64 = 8;
 const HEADERS_MAX: u64 = 1024;
 
-/// How records get to their reader.
+/// How records are transferred to the reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transfer {
-    /// It needs the bytes: always [`Records::Memory`].
+    /// The reader needs the bytes, so the result is always [`Records::Memory`].
     Copy,
-    /// It only passes them on to a socket: [`Records::File`] where that is cheaper.
+    /// The reader only forwards them to a socket, so the result is [`Records::File`] if that is cheaper.
     ZeroCopy,
 }
 
-/// A read that knows where it begins and about what it will cost.
+/// A prepared read with a known start position and an estimated size.
 #[derive(Debug)]
 pub struct CachedRead {
     log: Arc<Log>,
@@ -93,7 +93,7 @@ impl Log {
 }
 
 impl CachedRead {
-    /// About how many bytes it will find.
+    /// The estimated size of the result in bytes.
     pub fn size(&self) -> usize {
         self.left().min(self.request.max_bytes)
     }

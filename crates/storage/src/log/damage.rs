@@ -1,8 +1,8 @@
-//! Behind damage: where the next whole batch begins, for a reader that has no other replica to ask.
+//! Finds the next valid batch after corruption, for a reader that has no other replica to fetch from.
 //!
-//! A damaged header does not tell how long its batch is, and the sparse index leads only to some of the
-//! batches behind it. So the bytes are searched for what is a batch by its checksum. Base offsets lie
-//! outside of it: a batch counts only if what is behind it does not contradict them, as a read has it too.
+//! A corrupt header has no reliable length, and the sparse index covers only some of the later batches. So the bytes
+//! are searched for a batch with a valid checksum. The checksum does not cover the base offset, so, as in a normal
+//! read, a batch is accepted only if the data after it does not contradict its offsets.
 
 use std::{fs::File, io, os::unix::fs::FileExt};
 
@@ -19,14 +19,14 @@ use crate::{
     segment::Segment,
 };
 
-/// Bytes read at once: little, because many a search is over soon.
+/// The read size. It is small because most searches end early.
 const CHUNK: u64 = 16 * 1024;
 /// Where a batch's magic byte stands.
 const MAGIC_AT: usize = 16;
-/// For each byte that is searched so many may be verified, beside each of the segment's once.
+/// The number of bytes that may be verified per byte searched, in addition to one pass over the segment.
 const VERIFIED_PER_BYTE: u64 = 16;
 
-/// What would be a batch that a reader may go on with.
+/// The offset limits for a batch at which reading may resume.
 #[derive(Clone, Copy, Debug)]
 struct BatchCriteria {
     /// It does not end before this offset.
@@ -48,19 +48,19 @@ impl BatchCriteria {
     }
 }
 
-/// What lies behind a batch.
+/// Whether the data after a batch is consistent with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AfterBatch {
     /// A later batch, or the segment's end.
     Agrees,
-    /// What looks like an earlier batch: one of the two has another offset than it was given.
+    /// An apparently earlier batch, so one of the two base offsets is corrupt.
     Contradicts,
     /// No batch.
     Damaged,
 }
 
-/// How much is verified at most: a value may be full of what looks like headers of large batches. It admits
-/// any one batch that the segment may hold; where it is used up by such a value, the next batches are found.
+/// Limits checksum work, because a record value may contain many fake headers of large batches. The budget allows any
+/// single batch that fits the segment. If such a value exhausts it, later batches are still found.
 #[derive(Clone, Copy, Debug)]
 struct Budget {
     /// Bytes of the segment.
@@ -98,12 +98,12 @@ struct Bytes<'a> {
 }
 
 impl Log {
-    /// Where reading can go on behind the damage that [`Log::read`] met at `from`: where the next batch that
-    /// is whole begins, or the log's end where there is none; never before `from`, which may lie inside that
-    /// batch. The next read from there finds it.
+    /// Returns the offset at which to resume after [`Log::read`] found corruption at `from`. That is the start of the
+    /// next valid batch, or the log end offset if there is none. It is never below `from`, which may be inside that
+    /// batch.
     ///
-    /// That may be `from` itself, where only the index was in the way. A caller that comes back all the same
-    /// asks for what is behind `from.next()`, and so on: then it does not come back for ever.
+    /// The result may be `from` itself, if only the index was wrong. If the read fails again, call this with
+    /// `from.next()`, and so on, to guarantee progress.
     pub fn behind_damage(&self, from: Offset) -> Result<Offset, StorageError> {
         self.unless_crossed(|generation| self.search_behind(from, generation))
     }
@@ -205,7 +205,7 @@ impl Bytes<'_> {
                 if let Ok(header) = BatchHeader::parse_header(&chunk[i..])
                     && header.size as u64 <= self.size - position
                     && wanted.may_be(&header)
-                    // Inside a damaged batch may lie what looks like one: a value that somebody sent.
+                    // A record value inside a corrupt batch may itself look like a batch.
                     && self.behind(&header, position + header.size as u64)? == AfterBatch::Agrees
                     && budget.allows(header.size as u64)
                     && self.whole_at(position)?.is_some()

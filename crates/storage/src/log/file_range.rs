@@ -16,7 +16,7 @@ use crate::{scan::Scanner, segment::Segment};
 /// How much is verified at once after a page cache miss, rounded up to whole batches.
 const VERIFY_BYTES: u64 = 1 << 20;
 
-/// Whole batches, back to back, wherever they are.
+/// A sequence of complete batches, in memory or in a file.
 #[derive(Clone, Debug)]
 pub enum Records {
     /// Read already.
@@ -40,9 +40,10 @@ impl Records {
     }
 }
 
-/// Verified bytes of a segment that are yet to be sent. It holds no descriptor: clients that stop reading cannot use them up.
+/// A verified byte range of a segment that has not been sent yet. It holds no file descriptor, so stalled clients
+/// cannot exhaust them.
 ///
-/// The peer has been promised a length by the time that anything here fails, so an error must end the connection.
+/// The response's length has already been sent when an operation here fails, so an error must close the connection.
 #[derive(Clone, Debug)]
 pub struct FileRange {
     pub(super) log: Arc<Log>,
@@ -84,7 +85,7 @@ impl FileRange {
         }
     }
 
-    /// Takes up to `max` bytes the plain way. They may come from the disk, so their batches are verified again. Blocks.
+    /// Reads up to `max` bytes by copying. They may come from the disk, so their batches are verified again. Blocks.
     pub fn read(&mut self, max: usize) -> io::Result<Bytes> {
         let file = self.segment.file().map_err(io::Error::other)?;
         let mut buffer = vec![0; self.remaining().min(max)];

@@ -1,13 +1,13 @@
-//! Work that a log leaves to the passing of time: flushes that become due, and files to remove.
+//! A log's deferred work: scheduled flushes and files to remove.
 //!
-//! Most logs of a large broker have none, and tell so by one flag. Whoever makes such work raises it afterwards, or under the lock
-//! that guards the work; it is lowered before the work is looked for. So nothing is missed.
+//! Most logs on a large broker have none, which one flag indicates. The flag is set after work is created, or under the
+//! lock that guards the work, and is cleared before the work is checked. So no work is missed.
 
 use std::sync::atomic::Ordering;
 
 use super::Log;
 
-/// What there is to do for a log.
+/// The deferred work that a log has.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PendingWork {
     /// See [`Log::flush_due`].

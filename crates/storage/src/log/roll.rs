@@ -1,4 +1,4 @@
-//! Rolling: when a segment ends and the next begins, and the space reserved ahead of the writes.
+//! Segment rolling and preallocation.
 
 use std::{fs::File, sync::Arc};
 
@@ -27,8 +27,8 @@ impl Log {
         self.roll_locked(&mut writer)
     }
 
-    /// Rolls if the active segment was begun more than `segment.ms` ago, by the caller's clock: what gets
-    /// no more records must roll too, to be deleted or compacted. Returns whether it did.
+    /// Rolls if the active segment is older than `segment.ms` by the caller's clock, and returns whether it did. An
+    /// idle log must roll too, so that its records can be deleted or compacted.
     pub fn roll_if_due(&self, now_ms: i64) -> Result<bool, StorageError> {
         let mut writer = self.writer.lock();
         self.check_usable(&writer)?;
@@ -100,7 +100,7 @@ impl Log {
         self.tell_before_roll(&active, base)?;
         let next = Segment::create(&self.files, base, self.config.load().index_interval_bytes)?;
         if writer.reserved > active.size() {
-            // Gives back what was reserved; that it stays reserved would only be a waste.
+            // Release the preallocated space. A failure only wastes space.
             let _ = disk::set_len(
                 &*active.hold_for_write()?,
                 &active.path(FileKind::Log),
@@ -119,13 +119,13 @@ impl Log {
         Ok(())
     }
 
-    /// Once there is a second segment, recovery must know up to where all is synced: a hole above that is what a power
-    /// loss has left.
+    /// Ensures that a recovery point is recorded before a second segment exists, so that recovery can attribute a gap
+    /// above it to a power loss.
     fn tell_before_roll(&self, active: &Segment, base: Offset) -> Result<(), StorageError> {
         let (dir, now) = (self.files.dir(), self.bounds());
         if self.is_alone {
-            // Alone, a log has few rolls, and nobody else who would call anything synced.
-            // What is told comes to the disk by itself: what it speaks of must be there.
+            // A standalone log rolls rarely and has no directory checkpoint, so it syncs here. The checkpoint is
+            // durable on its own, so the data that it covers must be synced first.
             disk::sync_if_present(&active.path(FileKind::OffsetIndex))?;
             disk::sync_if_present(&active.path(FileKind::TimeIndex))?;
             disk::sync_dir(&dir)?;
@@ -143,7 +143,7 @@ impl Log {
         Ok(())
     }
 
-    /// The writer's memory of a fresh active segment.
+    /// Resets the writer's state for a new active segment.
     pub(super) fn begin_active(&self, writer: &mut Writer) {
         writer.first_timestamp = None;
         writer.created_ms = writer.now_ms;
@@ -156,9 +156,9 @@ impl Log {
         }
     }
 
-    /// Writes the producers' state as of `offset`; durable with the next flush. A snapshot that is
-    /// torn by a power loss is known by its checksum, and the one before it is used. One that takes another's
-    /// place is durable at once: that may be all that tells of batches that are deleted.
+    /// Writes a producer snapshot at `offset`, which the next flush makes durable. A snapshot torn by a power loss
+    /// fails its checksum, and the previous one is used. One that replaces another is synced immediately, because it
+    /// may be the only record of deleted batches.
     pub(super) fn write_snapshot(&self, writer: &mut Writer, offset: Offset) -> Result<(), StorageError> {
         let path = self.files.path(FileKind::ProducerSnapshot, offset);
         let bytes = self.producers.lock().snapshot_bytes();
@@ -182,8 +182,8 @@ impl Log {
         }
     }
 
-    /// The file's length stays the log's end. Where the file system cannot reserve, or has nothing
-    /// left to reserve, the write itself will tell.
+    /// Preallocates without changing the file's length. If preallocation is unsupported or the disk is full, the write
+    /// itself reports any error.
     fn reserve_up_to(&self, writer: &mut Writer, file: &File, target: u64) {
         let from = writer.reserved;
         writer.reserved = target;

@@ -1,8 +1,8 @@
-//! A mark that a failed sync leaves in the log's directory, where it can.
+//! The marker that a failed sync leaves in the log's directory, if it can be written.
 //!
-//! Whoever opens the log next finds all of its bytes, and cannot tell which of them only the page cache has. After an
-//! unclean stop all above the recovery point is written again. The mark is for the stop that was clean: another
-//! process, an earlier version of this one even, may have read the log, synced nothing, and closed it properly.
+//! The next process to open the log cannot tell which bytes are only in the page cache. After an unclean shutdown,
+//! everything above the recovery point is rewritten anyway. The marker covers a clean one: another process, even an
+//! earlier version, may have opened the log, synced nothing and closed it cleanly.
 
 use std::path::Path;
 
@@ -24,7 +24,7 @@ impl SyncFailure {
         }
     }
 
-    /// The mark of the log in `dir`. One that is not understood says that nothing is known to be synced.
+    /// Loads the marker from `dir`. A malformed marker means that nothing is known to be synced.
     pub(super) fn load(dir: &Path) -> Result<Option<Self>, StorageError> {
         let path = dir.join(SYNC_FAILURE_FILE);
         let text = read_if_present(&path).map_err(StorageError::io("read", &path))?;
@@ -35,7 +35,7 @@ impl SyncFailure {
         }))
     }
 
-    /// `options` as they are by what the mark says.
+    /// Adjusts `options` for the marker.
     pub(super) fn correct(self, options: OpenOptions) -> OpenOptions {
         OpenOptions {
             clean_shutdown: false,
@@ -44,7 +44,7 @@ impl SyncFailure {
         }
     }
 
-    /// All of the log in `dir` is synced again.
+    /// Removes the marker once the whole log in `dir` is synced.
     pub(super) fn forget(dir: &Path) -> Result<(), StorageError> {
         disk::remove(&dir.join(SYNC_FAILURE_FILE))?;
         disk::sync_dir(dir)

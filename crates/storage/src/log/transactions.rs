@@ -1,4 +1,4 @@
-//! What a log knows of transactions: which are open, what is stable, and which records were aborted.
+//! A log's transaction state: open transactions, the last stable offset and aborted transactions.
 
 use protocol::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId,
@@ -13,17 +13,17 @@ use crate::{
     segment::Segment,
 };
 
-/// A transaction of whose records a consumer that wants committed ones must drop what it gets: the producer's
-/// transactional batches from `first_offset` to the next marker.
+/// An aborted transaction. A `read_committed` consumer must drop the producer's transactional batches from
+/// `first_offset` to the next marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Whose it was.
+    /// The producer id.
     pub producer_id: ProducerId,
     /// Its first record.
     pub first_offset: Offset,
 }
 
-/// What was read for a consumer of committed records.
+/// The result of a `read_committed` read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedRead {
     /// The batches, those of aborted transactions among them.
@@ -33,12 +33,11 @@ pub struct CommittedRead {
 }
 
 impl Log {
-    /// The offset up to which consumers of committed records may read, where everything below `high_watermark` is
-    /// committed: see [`ProducerState::last_stable_offset`](crate::ProducerState::last_stable_offset). At least
-    /// the log's start: DeleteRecords and retention pass open transactions. Does not wait for the disk.
+    /// The last stable offset for `high_watermark`: see
+    /// [`ProducerState::last_stable_offset`](crate::ProducerState::last_stable_offset). It is at least the log start
+    /// offset, because DeleteRecords and retention can pass open transactions. Does not wait for the disk.
     ///
-    /// Whoever leads or follows tells each new high watermark by this, so that nothing is kept of transactions
-    /// that are over.
+    /// Leaders and followers must call this with each new high watermark, so that completed transactions are released.
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         let stable = self.producers.lock().last_stable_offset(high_watermark);
         stable.max(self.log_start_offset().min(high_watermark))
@@ -64,7 +63,7 @@ impl Log {
         open
     }
 
-    /// All that is known of producers, by their ids.
+    /// The state of all producers, ordered by id.
     pub fn producers(&self) -> Vec<(ProducerId, ProducerEntry)> {
         let producers = self.producers.lock();
         let mut all: Vec<_> = producers
@@ -76,11 +75,12 @@ impl Log {
         all
     }
 
-    /// Reads as [`Log::read`] does, and tells what of it was aborted. `request.upper` is the last stable offset at
-    /// most: what is not decided is in nobody's list.
+    /// Like [`Log::read`], but also returns the aborted transactions. `request.upper` must not exceed the last stable
+    /// offset, because undecided transactions are not listed.
     pub fn read_committed(&self, request: ReadRequest) -> Result<CommittedRead, StorageError> {
         self.unless_crossed(|generation| {
-            // Before the batches are read: a segment that is deleted after that is missed below, and all is read anew.
+            // Load the list before reading. If a segment is deleted later, the lookup below fails and the read is
+            // retried.
             let segments = self.segments.load_full();
             let read = self.read_once(&request, generation)?;
             let aborted = aborted_within(&segments, request.from, read.next_offset, |segment, look| {

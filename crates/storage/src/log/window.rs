@@ -1,8 +1,8 @@
-//! What a read takes from a buffer of batches: pure, and suspicious of every byte.
+//! Pure selection and validation of the batches that a read returns from a buffer.
 //!
-//! Checksums do not cover a batch's base offset, and a sparse index may lead astray. So a batch counts
-//! only if it follows the one before it and ends before the log does, and a batch that is passed over is
-//! verified too where a gap comes after it: its last offset may be the damage.
+//! Checksums do not cover the base offset, and a sparse index may be wrong. So a batch is accepted only if it follows
+//! the previous one and ends before the log end offset. A skipped batch is also verified if a gap follows it, because
+//! its last offset may be corrupt.
 
 use std::ops::Range;
 
@@ -14,7 +14,7 @@ use protocol::{
 use super::ReadRequest;
 use crate::error::Damage;
 
-/// What is known when a buffer is looked at.
+/// The context in which a buffer is validated.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Window<'a> {
     pub(super) request: &'a ReadRequest,
@@ -28,7 +28,7 @@ pub(super) struct Window<'a> {
     pub(super) trusted: bool,
 }
 
-/// What to do with a buffer.
+/// The result of selecting batches from a buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Selection {
     /// Return these bytes.
@@ -98,7 +98,7 @@ impl Window<'_> {
                 .or_else(|| passed.as_ref().map(|(_, next)| *next));
             if let Err(damage) = self.check_order(&header, expected) {
                 if let (Damage::OffsetWentBack { .. }, Some(last)) = (&damage, *taken) {
-                    // One of the two has another offset than it was given: neither is returned.
+                    // One of the two base offsets is corrupt, so neither batch is returned.
                     *at = last.last;
                     *taken = last_but_one;
                 }
@@ -116,7 +116,7 @@ impl Window<'_> {
             if let Err(error) = verify_crc(&buffer[range.clone()]) {
                 return damaged(*at, error.into());
             }
-            // What was passed over may have held the wanted offset, were its header what was written.
+            // If a skipped batch's header is corrupt, it may have held the requested offset.
             let before = passed.take().filter(|_| header.base_offset > self.request.from);
             if let Some(stopped) = passed_damage(buffer, before) {
                 return stopped;
