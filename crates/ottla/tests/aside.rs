@@ -64,7 +64,7 @@ fn what_the_metadata_does_not_know_is_shown_and_removed_by_its_name() {
         let refused = brokers(&node, &["remove-aside", "1", wrong]);
         let why = String::from_utf8_lossy(&refused.stderr);
         assert!(
-            !refused.status.success() && why.contains("lies aside"),
+            !refused.status.success() && why.contains("no stray replica named"),
             "{wrong:?}: {why}"
         );
         assert_eq!(aside(&node).len(), 1);

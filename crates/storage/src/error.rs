@@ -121,7 +121,7 @@ pub enum StorageError {
         directory: DirectoryId,
     },
     /// The log that should replace another is not, or is no longer, an exact copy of it.
-    #[error("{} is not what the log holds that it is to replace", path.display())]
+    #[error("{} is not an exact copy of the log that it should replace", path.display())]
     NotTheSame {
         /// The directory of the copy.
         path: PathBuf,

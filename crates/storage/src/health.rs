@@ -118,9 +118,9 @@ impl DirectoryHealth {
     fn tell_room(&self) {
         match self.full() {
             Some(full) if self.room() == SpaceLevel::Exhausted => {
-                tracing::error!(%full, "nothing is appended any more");
+                tracing::error!(%full, "all appends are rejected");
             }
-            Some(full) => tracing::warn!(%full, "clients' records are refused or go to other brokers"),
+            Some(full) => tracing::warn!(%full, "clients' records are rejected or go to other brokers"),
             None => tracing::info!(dir = %self.path.display(), "the disk has room again"),
         }
         self.bell.ring();

@@ -409,7 +409,7 @@ impl LogManager {
         let marker = clean_shutdown::CleanShutdown {
             broker_epoch,
             segments: segments
-                .inspect_err(|error| tracing::warn!(dir = %path.display(), %error, "which segments there are is not noted"))
+                .inspect_err(|error| tracing::warn!(dir = %path.display(), %error, "cannot record the list of segments"))
                 .ok(),
         };
         if let Err(error) = clean_shutdown::write_marker(path, &marker) {

@@ -184,7 +184,7 @@ impl Recovery {
                     return Err(error);
                 }
                 // The error may come from an earlier write-back that has not been reported yet.
-                tracing::warn!(segment = %path.display(), %error, "the end of the log is written once more");
+                tracing::warn!(segment = %path.display(), %error, "retrying the rewrite of the end of the log");
                 again()?;
             }
         }
@@ -311,7 +311,7 @@ impl Recovery {
         }
         let cut = segment.size() - valid + later.iter().map(|segment| segment.size()).sum::<u64>();
         tracing::warn!(segment = %path.display(), position = valid, bytes = cut, torn, %damage,
-            "the end of the log is not valid and is cut");
+            "truncating the invalid end of the log");
         self.removed |= !later.is_empty();
         for segment in later.iter().rev() {
             segment.close();

@@ -26,7 +26,7 @@ pub enum FilterError {
     #[error(transparent)]
     Header(#[from] BatchError),
     /// The recompressed batch would exceed 2 GiB.
-    #[error("the batch grows beyond 2 GiB when it is compressed anew")]
+    #[error("the batch exceeds 2 GiB when it is recompressed")]
     TooLarge,
 }
 
@@ -282,7 +282,7 @@ impl Kept<'_> {
                 Some(base) => {
                     let delta = record.timestamp.wrapping_sub(base);
                     put_with_timestamp_delta(&mut self.pending, bytes, delta)
-                        .expect("a record that was walked is one");
+                        .expect("a record that was already parsed is valid");
                 }
             }
             break;

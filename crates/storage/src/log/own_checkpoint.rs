@@ -136,7 +136,7 @@ impl OwnCheckpoint {
                 options.log_start_offset = log_start.against(Some(options.log_start_offset));
             }
             Some(None) => {
-                tracing::warn!(path = %path.display(), "the log's checkpoint of itself cannot be read: all of the log is scanned");
+                tracing::warn!(path = %path.display(), "cannot read the log's own checkpoint; scanning the whole log");
                 options.recovery_point = None;
                 checkpointed = None;
             }

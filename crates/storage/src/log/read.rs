@@ -245,7 +245,7 @@ impl Log {
                 Selection::Lost => {
                     // The index is wrong, so scan from the start of the segment.
                     tracing::warn!(segment = %segment.path(FileKind::Log).display(), position,
-                        "segment index does not fit its batches");
+                        "segment index does not match its batches");
                     position = 0;
                     trusted = true;
                     needed = 0;

@@ -185,7 +185,7 @@ impl Log {
     pub fn remove_deleted(&self) -> usize {
         let some_left = !self.unlisted.lock().is_empty() && self.check_open().is_ok();
         if some_left && let Err(error) = self.discard(&self.structure.lock(), Vec::new()) {
-            tracing::warn!(log = %self.files.dir().display(), %error, "deleted segments keep their names for now");
+            tracing::warn!(log = %self.files.dir().display(), %error, "cannot rename deleted segments yet");
         }
         let delay = match self.full_disk() {
             Some(_) => Duration::ZERO,
@@ -294,7 +294,7 @@ impl Log {
             match self.own_checkpoint.tell(&dir, bounds, bounds) {
                 Err(error) if error.is_exhaustion() => {
                     // Continue, because deleting is what frees space on a full disk.
-                    tracing::warn!(log = %dir.display(), %error, "segments are deleted before the log tells its start");
+                    tracing::warn!(log = %dir.display(), %error, "cannot persist the log start offset; deleting segments anyway");
                 }
                 told => told?,
             }

@@ -20,7 +20,7 @@ impl SyncFailure {
     pub(super) fn note(dir: &Path, recovery_point: Offset) {
         let path = dir.join(SYNC_FAILURE_FILE);
         if let Err(error) = disk::replace_durably(&path, format!("{recovery_point}\n").as_bytes()) {
-            tracing::warn!(log = %dir.display(), %error, "that a sync has failed cannot be noted");
+            tracing::warn!(log = %dir.display(), %error, "cannot record the failed sync on disk");
         }
     }
 

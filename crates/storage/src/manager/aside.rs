@@ -90,10 +90,10 @@ impl fmt::Display for StrayReason {
         f.write_str(match self {
             Self::UnknownToMetadata => "the metadata did not have the replica on this broker",
             Self::Reassigned => "the replica was reassigned, and the other replicas are not all in sync yet",
-            Self::Unidentified => "nothing says which topic it belongs to",
+            Self::Unidentified => "its topic id is unknown",
             Self::NameTaken => "another topic's replica took its name",
             Self::LiesElsewhere => "the metadata did not have the replica in this log directory",
-            Self::Damaged => "it was damaged, and the replica was built anew",
+            Self::Damaged => "it was damaged, and the replica was rebuilt",
             Self::MovedAway => "the replica moved to another log directory",
         })
     }
@@ -278,7 +278,7 @@ pub(super) fn note_reason(
     if let Err(error) = note.store(dir)
         && dir.is_dir()
     {
-        tracing::warn!(dir = %dir.display(), %error, "why it is put aside is not noted");
+        tracing::warn!(dir = %dir.display(), %error, "cannot record why the replica is stray");
     }
 }
 
@@ -286,7 +286,7 @@ pub(super) fn note_reason(
 pub(super) fn forget_reason(dir: &Path) {
     if let Err(error) = remove_durably(&dir.join(NOTE)) {
         // The file is ignored outside a stray directory.
-        tracing::debug!(dir = %dir.display(), %error, "an old note was not removed");
+        tracing::debug!(dir = %dir.display(), %error, "cannot remove the restored replica's aside.properties");
     }
 }
 
@@ -294,7 +294,7 @@ pub(super) fn forget_reason(dir: &Path) {
 #[derive(Debug, thiserror::Error)]
 pub enum RemoveStrayError {
     /// No stray replica has this name.
-    #[error("nothing called {0:?} lies aside in this broker's log directories")]
+    #[error("no stray replica named {0:?} exists in this broker's log directories")]
     Unknown(String),
     /// A disk operation failed.
     #[error(transparent)]
@@ -380,7 +380,7 @@ impl LogManager {
                     let identity = to.join(partition_metadata::FILE_NAME);
                     remove_durably(&identity).map_err(StorageError::io("remove", &identity))?;
                 }
-                tracing::info!(dir = %log.path.display(), bytes = log.bytes, "what lay aside is removed");
+                tracing::info!(dir = %log.path.display(), bytes = log.bytes, "removed a stray replica");
                 self.schedule_removal(to, Monotonic::now());
             }
         }
@@ -423,7 +423,7 @@ impl LogManager {
         self.aside.lock().retain(|other| other.path != log.path);
         forget_reason(&dir);
         tracing::warn!(%partition, dir = %dir.display(), from = %log.path.display(),
-            "the metadata knows the replica again: it is taken back");
+            "the metadata assigns the replica again; restoring it from its stray directory");
         let offsets = PartitionOffsets {
             topic_id: Some(partition.topic_id),
             ..log.offsets
@@ -434,7 +434,7 @@ impl LogManager {
             name: name.clone(),
             directory,
             dir,
-            reason: "it lay aside, and did not open yet".to_owned(),
+            reason: "it was restored from a stray directory and has not opened yet".to_owned(),
             may_open: true,
         };
         self.replicas.write().offline.insert(partition, offline.clone());
@@ -459,7 +459,7 @@ impl LogManager {
                 && home.sync().is_ok()
                 && let Err(error) = self.discard_aside(&aside, false)
             {
-                tracing::warn!(dir = %aside.path.display(), %error, "the old copy of a log that has moved stays");
+                tracing::warn!(dir = %aside.path.display(), %error, "cannot remove the old copy of a moved log");
             }
         }
     }

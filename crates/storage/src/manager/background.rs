@@ -300,7 +300,7 @@ impl Maintenance {
         if self.schedule.checkpoint <= now {
             manager.checkpoint();
             if let Err(error) = manager.note_epoch_where_it_lacks() {
-                tracing::error!(%error, "the broker epoch is not noted");
+                tracing::error!(%error, "cannot record the broker epoch");
             }
             self.schedule.checkpoint = next_round(now, manager.config.checkpoint_interval);
         }

@@ -144,7 +144,7 @@ impl LogManager {
             tracing::warn!(
                 %partition,
                 dirs = %listed(claims),
-                "a replica lies in several log directories; it is not used before the metadata says which it is"
+                "a replica is in several log directories; it is not used until the metadata selects one"
             );
         }
     }
@@ -220,7 +220,7 @@ impl LogManager {
                 %partition,
                 dir = %claim.dir().display(),
                 used = %log.dir().display(),
-                "the metadata has the replica elsewhere: what lies here is put aside as stray"
+                "the metadata assigns the replica to another directory; marking this copy as stray"
             );
             if let Err(error) =
                 self.put_claim_aside(partition, &claim, Disposal::Aside(StrayReason::LiesElsewhere))
@@ -259,7 +259,7 @@ impl LogManager {
         };
         self.directories[*directory].keep_offline(name, offsets_of(partition, log));
         if let Err(error) = log.close(true) {
-            tracing::debug!(%partition, %error, "a log that is not used did not close");
+            tracing::debug!(%partition, %error, "cannot close an unused log");
         }
     }
 }

@@ -309,11 +309,11 @@ impl LogManager {
                     metrics::counter!(metric_names::CLEANER_PANICS_TOTAL).increment(1);
                 }
                 tracing::error!(log = %dir.display(), %error,
-                    "log cannot be compacted; it is left alone until it is built anew, or the next start");
+                    "log cannot be compacted; skipping it until it is rebuilt or the broker restarts");
                 state.uncleanable.insert(partition, (subject, error.to_string()));
             }
             CompactError::Storage(_) => {
-                tracing::warn!(log = %dir.display(), %error, "compaction failed and is tried again");
+                tracing::warn!(log = %dir.display(), %error, "compaction failed and will be retried");
                 let until = Monotonic::now() + POSTPONED_FOR;
                 state.postponed.insert(partition, (subject, until));
             }

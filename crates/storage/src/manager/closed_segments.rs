@@ -46,7 +46,7 @@ pub(super) fn store<'a>(
 pub(super) fn take(dir: &Path, checksum: Option<u32>) -> ClosedSegments {
     let path = dir.join(FILE);
     let bytes = read_if_present(&path).unwrap_or_else(|error| {
-        tracing::warn!(path = %path.display(), %error, "whether segments were removed is not known");
+        tracing::warn!(path = %path.display(), %error, "cannot check whether segments were removed");
         None
     });
     let _ = remove_durably(&path);
@@ -101,13 +101,13 @@ pub(super) fn note_missing(dir: &Path, missing: &[(Offset, Offset)]) -> io::Resu
 pub(super) fn refusal(dir: &Path, (topic, partition): &PartitionName) -> Option<String> {
     let path = dir.join(MISSING);
     let text = read_if_present(&path).unwrap_or_else(|error| {
-        tracing::warn!(path = %path.display(), %error, "whether segments are missing is not known");
+        tracing::warn!(path = %path.display(), %error, "cannot check whether segments are missing");
         None
     })?;
     let offsets = String::from_utf8_lossy(&text).trim().to_owned();
     Some(format!(
         "segments with the offsets {offsets} of {topic}-{partition} were removed, and not by this broker: the replica is \
-         offline until it is built anew from its leader; to go on without them, remove {} and restart the broker",
+         offline until it is rebuilt from its leader; to go on without them, remove {} and restart the broker",
         path.display()
     ))
 }

@@ -211,7 +211,7 @@ impl LogManager {
         };
         note_reason(&dir, name, reason, PartitionOffsets::default(), None);
         let stray = suffixed_dir(home.path(), name, Suffix::Stray);
-        tracing::warn!(dir = %dir.display(), to = %stray.display(), "it is no replica of this broker's and is put aside");
+        tracing::warn!(dir = %dir.display(), to = %stray.display(), "the directory is not a replica of this broker; marking it as stray");
         fs::rename(&dir, &stray).map_err(StorageError::io("rename", &dir))?;
         self.note_aside(&stray, directory);
         Ok(())
@@ -318,7 +318,7 @@ impl LogManager {
         // A contested replica appears once per copy.
         holders.dedup();
         for holder in holders {
-            tracing::warn!(%holder, topic = %name.0, partition = %name.1, "its directory's name is wanted for another topic");
+            tracing::warn!(%holder, topic = %name.0, partition = %name.1, "another topic needs its directory name");
             self.put_aside(holder, Disposal::Aside(StrayReason::NameTaken))?;
         }
         Ok(())

@@ -143,7 +143,7 @@ impl LogManager {
             // A stray is flushed on close, unless the log has failed.
             && let Err(error) = hosted.log.close(fate != Disposal::Deleted && !hosted.log.has_failed())
         {
-            tracing::warn!(log = %to.display(), %error, "a log that was put aside did not close");
+            tracing::warn!(log = %to.display(), %error, "cannot close a stray or deleted log");
         }
         match (fate, claim) {
             (Disposal::Aside(_), _) => {

@@ -61,7 +61,7 @@ impl WallClock {
         if jumped && !*reported {
             tracing::warn!(
                 ahead_ms = wall_ms.saturating_sub(even_ms),
-                "the wall clock has jumped; retention goes by the time that has really passed"
+                "the wall clock has jumped; retention uses the elapsed time instead"
             );
         }
         *reported = jumped;

@@ -276,7 +276,7 @@ impl DataDirectory {
         // On a full disk the old boot id remains. That is safe, because no later boot has it.
         match write_last_boot(path, boot_id).map_err(StorageError::io("write", path)) {
             Err(error) if error.is_exhaustion() => {
-                tracing::warn!(%error, "the boot id was not noted");
+                tracing::warn!(%error, "cannot record the boot id");
                 Ok(())
             }
             noted => noted,
@@ -292,7 +292,7 @@ impl DataDirectory {
         }
         match write_last_epoch(&self.path, epoch).map_err(StorageError::io("write", &self.path)) {
             Err(error) if error.is_exhaustion() => {
-                tracing::warn!(%error, %epoch, "the broker epoch was not noted, and is tried again");
+                tracing::warn!(%error, %epoch, "cannot record the broker epoch; will retry");
                 Ok(())
             }
             Err(error) => Err(error),

@@ -24,7 +24,7 @@ impl DataDirectory {
             if offsets.recovery_point.is_some() && !listing.was_deleted(name, offsets.topic_id) {
                 tracing::error!(
                     dir = %self.partition_dir(name).display(),
-                    "the partition is gone, although nothing here has deleted it; it is not built anew while it counts"
+                    "the partition is gone, although this broker did not delete it; the replica stays offline until it leaves the ISR and ELR"
                 );
                 self.miss(name, offsets);
             } else {
@@ -100,7 +100,7 @@ impl LogManager {
             if directory.misses_another(name, partition.topic_id) {
                 tracing::info!(
                     dir = %directory.partition_dir(name).display(),
-                    "what is gone from here belonged to another topic of the same name"
+                    "the missing partition belonged to another topic with the same name"
                 );
                 directory.give_up(name);
             }
@@ -125,9 +125,9 @@ impl LogManager {
         let home = &self.directories[directory];
         let dir = home.partition_dir(name);
         let reason = if home.may_hold(name) {
-            "which topic it belongs to cannot be read"
+            "its topic id cannot be read"
         } else {
-            "its directory is gone, which nothing here has deleted"
+            "its directory is gone, although this broker did not delete it"
         };
         Offline {
             name: name.clone(),

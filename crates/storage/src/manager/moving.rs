@@ -287,12 +287,12 @@ impl LogManager {
         }
         // Retention may have gone on in the old one since the two were compared.
         if let Err(error) = future.log.advance_log_start(current.log.log_start_offset()) {
-            tracing::warn!(%partition, %error, "a log that has moved may begin earlier than it did");
+            tracing::warn!(%partition, %error, "cannot advance the start offset of a moved log; deleted records may reappear");
         }
         old_home.give_up(&name);
         for directory in [future.directory, current.directory] {
             if let Err(error) = self.checkpoint_directory(directory) {
-                tracing::warn!(%error, "checkpoint after a move put off");
+                tracing::warn!(%error, "checkpoint after a move postponed");
             }
         }
         self.discard_moved_away(&current, &aside, durable);

@@ -141,7 +141,7 @@ impl LogManager {
                 Ok(()) => tracing::info!(dir = %removal.path.display(), "removed"),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {
-                    tracing::warn!(dir = %removal.path.display(), %error, "not removed, will be tried again");
+                    tracing::warn!(dir = %removal.path.display(), %error, "removal failed; will retry");
                     let due = now + self.config.file_delete_delay;
                     self.remover.directories.lock().push(Removal {
                         due,

@@ -120,7 +120,7 @@ impl LogManager {
                 }
             }
             Err(error) if error.is_exhaustion() => {
-                tracing::debug!(%partition, %error, "the replica is tried again later");
+                tracing::debug!(%partition, %error, "cannot open the replica; will retry");
                 self.postpone(partition, &error, now);
             }
             Err(error) => tracing::error!(%partition, %error, "the replica stays offline"),

@@ -175,7 +175,7 @@ impl LogManager {
             for directory in &manager.directories {
                 match directory.forget_boot() {
                     Err(error) if error.is_exhaustion() || error.is_failing_disk() => {
-                        tracing::warn!(%error, "a loss would not be told after another stop");
+                        tracing::warn!(%error, "cannot persist the data loss; another restart would not report it");
                     }
                     other => other?,
                 }
@@ -377,14 +377,14 @@ impl LogManager {
             Ok((log, report)) if restored && report.lost => {
                 // It lost records as well as its topic id, so it counts as missing.
                 if let Err(error) = log.close(false) {
-                    tracing::debug!(dir = %dir.display(), %error, "a log that is not used did not close");
+                    tracing::debug!(dir = %dir.display(), %error, "cannot close an unused log");
                 }
                 put_aside(
                     home,
                     name,
                     &dir,
                     StrayReason::Damaged,
-                    "more than its identity is gone",
+                    "the partition lost records as well as its topic id",
                 )
             }
             Ok((log, report)) => {
@@ -459,7 +459,7 @@ impl LogManager {
                 let compacted = self.compacted_to(&replicas, partition);
                 let stale = compacted.is_some_and(|offset| offset > log.log_end_offset());
                 if stale {
-                    tracing::warn!(dir = %dir.display(), "the log was compacted without its future log, which begins anew");
+                    tracing::warn!(dir = %dir.display(), "the log was compacted beyond its future log; restarting the copy");
                 }
                 if stale || replicas.futures.contains_key(&partition) {
                     if let Err(error) = log.close(false) {
@@ -473,7 +473,7 @@ impl LogManager {
                     .insert(partition, HostedLog { log, name, directory });
             }
             Err(error) if is_copy => {
-                tracing::warn!(dir = %dir.display(), %error, "a future log does not open; its move is over");
+                tracing::warn!(dir = %dir.display(), %error, "cannot open a future log; cancelling its move");
                 self.schedule_removal(dir, Monotonic::now());
             }
             Err(error) => {

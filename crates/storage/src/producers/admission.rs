@@ -103,7 +103,7 @@ pub enum TransactionError {
         found: CoordinatorEpoch,
     },
     /// On the wire: `NOT_LEADER_OR_FOLLOWER`: the batch may be sent again.
-    #[error("the coordinator was asked in leader epoch {taken_in}, the log is led in epoch {leader_epoch}")]
+    #[error("the coordinator was asked in leader epoch {taken_in}, but the current leader epoch is {leader_epoch}")]
     LedAnew {
         /// The guard's leader epoch.
         taken_in: LeaderEpoch,
@@ -111,7 +111,7 @@ pub enum TransactionError {
         leader_epoch: LeaderEpoch,
     },
     /// On the wire: `INVALID_RECORD`.
-    #[error("only coordinators write control records, and they write markers")]
+    #[error("only coordinators may write control records, and only transaction markers")]
     ControlRecords,
 }
 

@@ -46,7 +46,7 @@ pub(super) fn refuse_holes(
     if let Some(missing) = missing.filter(|missing| !missing.is_empty())
         && let Err(error) = closed_segments::note_missing(&dir, &missing)
     {
-        tracing::error!(dir = %dir.display(), ?missing, %error, "segments are missing, which cannot be noted");
+        tracing::error!(dir = %dir.display(), ?missing, %error, "cannot record that segments are missing");
     }
     let Some(reason) = closed_segments::refusal(&dir, name) else {
         return Loaded::Open(id, log, report);
@@ -76,7 +76,7 @@ pub(super) fn return_identified(home: &DataDirectory, listing: &mut Listing) {
         {
             return true;
         }
-        tracing::warn!(dir = %dir.display(), "the partition has its identity again, and its place");
+        tracing::warn!(dir = %dir.display(), "the stray partition has a topic id again; restored it");
         forget_reason(&dir);
         listing.partitions.push(name);
         listing.partitions.sort_unstable();
@@ -107,7 +107,7 @@ pub(super) fn put_aside(
     reason: &str,
 ) -> Loaded {
     let to = suffixed_dir(home.path(), name, Suffix::Stray);
-    tracing::error!(dir = %dir.display(), reason, to = %to.display(), "partition without identity is put aside");
+    tracing::error!(dir = %dir.display(), reason, to = %to.display(), "marking a partition without a topic id as stray");
     note_reason(dir, name, kind, PartitionOffsets::default(), None);
     match fs::rename(dir, &to).and_then(|()| sync_dir(home.path())) {
         Ok(()) => Loaded::Unidentified(to),
