@@ -1,4 +1,4 @@
-//! Kafka's checkpoint files: a version line, a count line, then one entry a line.
+//! Kafka's checkpoint files: a version line, a count line, then one entry per line.
 //!
 //! ```text
 //! 0
@@ -7,12 +7,12 @@
 //! orders 1 1498
 //! ```
 //!
-//! One file per log directory holds an offset for each of its partitions, by topic *name*: whoever
-//! deletes a topic rewrites the file before another topic may take the name. The format has no
-//! checksum, so reading is strict: a file that is not whole and exact is an error, never a guess.
+//! Each file holds an offset for each partition of a log directory, keyed by topic *name*. After a topic is deleted,
+//! the file must be rewritten before the name is reused. The format has no checksum, so parsing is strict, and an
+//! incomplete or malformed file is an error.
 //!
-//! A file of Ottla's own in the same format, [`TOPIC_IDS`], says whose the names were: a partition that has
-//! vanished cannot say it itself.
+//! Ottla adds [`TOPIC_IDS`] in the same format, so that the topic id of a partition whose directory has disappeared is
+//! still known.
 
 use std::{
     collections::BTreeMap,
@@ -55,7 +55,7 @@ pub enum CheckpointError {
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
@@ -67,7 +67,7 @@ pub enum CheckpointError {
         /// Its first line.
         version: String,
     },
-    /// The file is cut off, too long, or a line of it is not what belongs there.
+    /// The file is truncated, too long or has an invalid line.
     #[error("{} is malformed at line {line}", path.display())]
     Malformed {
         /// The file.

@@ -9,7 +9,7 @@ const PER_PARTITION: u64 = 3;
 const RESERVE: u64 = 1_024;
 /// Partitions to be ready for, whatever is there at start.
 const EXPECTED_PARTITIONS: u64 = 1_000;
-/// Descriptors that are no client's and no log's: other nodes, locks, a poll's own.
+/// Descriptors used by neither clients nor logs: connections to other nodes, locks and pollers.
 const OTHERS: u64 = 128;
 /// What a replica's log may have open at a time: the segment that is written, and one that is read or begun.
 const OF_A_LOG: u64 = 2;
@@ -34,7 +34,7 @@ pub fn raise_limit() -> Option<u64> {
     }
 }
 
-/// What to tell the operator when `limit` open files are few for `partitions` replicas.
+/// The warning for the operator if `limit` open files are too few for `partitions` replicas.
 pub fn low_limit_warning(limit: Option<u64>, partitions: usize) -> Option<String> {
     let limit = limit?;
     let partitions = (partitions as u64).max(EXPECTED_PARTITIONS);
@@ -47,14 +47,14 @@ pub fn low_limit_warning(limit: Option<u64>, partitions: usize) -> Option<String
     })
 }
 
-/// How many clients there are descriptors for beside the logs of so many replicas. Some there always are: somebody must
-/// be able to look.
+/// The number of client connections that fit beside the logs of `replicas` replicas. It is never zero, so that an
+/// operator can still connect.
 pub fn room_for_clients(limit: u64, replicas: usize) -> u64 {
     let taken = OTHERS + OF_A_LOG * replicas as u64;
     limit.saturating_sub(taken).max(kept_for_clients(limit))
 }
 
-/// How many replicas there are descriptors for.
+/// The number of replicas that the descriptor limit allows.
 pub fn room_for_replicas(limit: u64) -> u64 {
     limit.saturating_sub(kept_for_clients(limit) + OTHERS) / OF_A_LOG
 }

@@ -1,5 +1,4 @@
-//! Every operation that changes a log's files, in one place: errors get their names here, and tests
-//! stop or fail any of them.
+//! All operations that modify a log's files. They add context to errors, and tests can pause or fail any of them.
 
 #[cfg(test)]
 pub(crate) mod power_loss;
@@ -19,8 +18,7 @@ const SLICES_MAX: usize = 1024;
 /// Bytes that are read and written again at once.
 const REWRITTEN_AT_ONCE: u64 = 1 << 20;
 
-/// What is in a directory, ordered by name: whoever acts on it does so in the same order on every file system,
-/// and what a crash in between leaves can be had again.
+/// Lists a directory sorted by name, so that processing order and crash states are reproducible on every file system.
 pub(crate) fn list(dir: &Path) -> Result<Vec<DirEntry>, StorageError> {
     let listed = std::fs::read_dir(dir).and_then(Iterator::collect);
     let mut entries: Vec<DirEntry> = listed.map_err(StorageError::io("list", dir))?;
@@ -86,9 +84,9 @@ pub(crate) fn write_at(
     Ok(())
 }
 
-/// Writes the bytes of the file in `range` again, as they are: their pages are dirty then, and the next sync writes them.
-/// Without that, a sync says nothing of pages whose write-back has failed before: Linux keeps them, and calls them clean.
-/// A crash on the way changes nothing, for every byte is what it was.
+/// Rewrites the bytes in `range` unchanged, so that their pages become dirty and the next sync writes them. Otherwise a
+/// sync skips pages whose write-back failed earlier, because Linux marks them clean. A crash during the rewrite is
+/// harmless.
 pub(crate) fn write_again(file: &File, path: &Path, range: Range<u64>) -> Result<(), StorageError> {
     #[cfg(test)]
     let range = faults::note_range(range);
@@ -106,7 +104,7 @@ pub(crate) fn write_again(file: &File, path: &Path, range: Range<u64>) -> Result
     Ok(())
 }
 
-/// Cuts the file to `len` bytes, and gives back what is reserved beyond.
+/// Truncates the file to `len` bytes and releases any preallocated space after that.
 pub(crate) fn set_len(file: &File, path: &Path, len: u64) -> Result<(), StorageError> {
     step("truncate", path)
         .and_then(|()| file.set_len(len))
@@ -139,7 +137,8 @@ pub(crate) fn sync_file_system(dir: &File, path: &Path) -> Result<(), StorageErr
         .map_err(StorageError::io("sync the file system of", path))
 }
 
-/// fdatasync of a file by its name. That it is gone is no error: retention or truncation removed it.
+/// Runs fdatasync on a file by path. A missing file is not an error, because retention or truncation may have removed
+/// it.
 pub(crate) fn sync_if_present(path: &Path) -> Result<(), StorageError> {
     match open(path).and_then(|file| sync_data(&file, path)) {
         Err(error) if error.is_not_found() => Ok(()),
@@ -147,7 +146,7 @@ pub(crate) fn sync_if_present(path: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// Removes a file. That it is gone is no error.
+/// Removes a file if it exists.
 pub(crate) fn remove(path: &Path) -> Result<(), StorageError> {
     let removed = step("remove", path).and_then(|()| std::fs::remove_file(path));
     match removed.map_err(StorageError::io("remove", path)) {
@@ -179,7 +178,7 @@ pub(crate) fn create_dir(path: &Path) -> Result<(), StorageError> {
         .map_err(StorageError::io("create", path))
 }
 
-/// Replaces a file, whole or not at all for a process that dies; not yet durable.
+/// Replaces a file atomically with respect to a process crash. The result is not yet durable.
 pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
     let mut temp = path.as_os_str().to_owned();
     temp.push(TEMP_SUFFIX);
@@ -189,13 +188,13 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
         .and_then(|mut file| file.write_all(bytes))
         .and_then(|()| std::fs::rename(&temp, path));
     written.map_err(|error| {
-        // On a full disk the remains only make things worse; that they cannot be removed changes nothing.
+        // Remove the temporary file so that it does not waste space on a full disk. A failure is ignored.
         let _ = std::fs::remove_file(&temp);
         StorageError::io("write", path)(error)
     })
 }
 
-/// [`write_again`] for all of a file by its name. That it is gone is no error.
+/// Applies [`write_again`] to a whole file, if it exists.
 pub(crate) fn write_again_if_present(path: &Path) -> Result<(), StorageError> {
     let file = match open_for_write(path) {
         Err(error) if error.is_not_found() => return Ok(()),
@@ -205,8 +204,8 @@ pub(crate) fn write_again_if_present(path: &Path) -> Result<(), StorageError> {
     write_again(&file, path, 0..len)
 }
 
-/// Replaces a small file by a copy of itself, so that the next sync writes all of it. Until then a power loss may leave neither:
-/// only for what can be rebuilt. That it is gone is no error.
+/// Replaces a small file, if it exists, with a copy, so that the next sync writes all of it. Until then a power loss
+/// may lose both, so use it only for files that can be rebuilt.
 pub(crate) fn copy_anew(path: &Path) -> Result<(), StorageError> {
     match durable_file::read_if_present(path).map_err(StorageError::io("read", path))? {
         Some(bytes) => replace(path, &bytes),
@@ -230,7 +229,7 @@ fn step(_operation: &'static str, _path: &Path) -> io::Result<()> {
 #[cfg(test)]
 use faults::step;
 
-/// Tests stand between a log and its disk.
+/// Fault injection for disk operations in tests.
 #[cfg(test)]
 pub(crate) mod faults {
     use std::{

@@ -1,7 +1,7 @@
-//! Small files that are either the old or the new bytes, whatever happens in between.
+//! Atomic, durable replacement of small files.
 //!
-//! Temp file, fsync, rename, fsync of the directory: after [`write_atomically`] has returned, the
-//! bytes survive a power loss; before, the file is as it was.
+//! The steps are: write a temporary file, fsync it, rename it and fsync the directory. The file always has either its
+//! old or its new contents, and the new contents survive a power loss once [`write_atomically`] has returned.
 
 use std::{
     ffi::OsString,
@@ -17,10 +17,10 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(path, bytes, |temp| File::create(temp))
 }
 
-/// [`write_atomically`] for what the file's owner alone may read: at no moment can anybody else.
+/// Like [`write_atomically`], but the file is only ever readable by its owner.
 pub fn write_for_owner(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(path, bytes, |temp| {
-        // One that a crash left behind may be open to others.
+        // A temporary file left by a crash may have wider permissions.
         remove_durably(temp)?;
         OpenOptions::new()
             .write(true)
@@ -36,7 +36,7 @@ fn replace(path: &Path, bytes: &[u8], create: impl FnOnce(&Path) -> io::Result<F
         .and_then(|file| write_and_sync(file, bytes))
         .and_then(|()| fs::rename(&temp, path));
     if let Err(error) = written {
-        // On a full disk the remains only make things worse; that they cannot be removed changes nothing.
+        // Remove the temporary file so that it does not waste space on a full disk. A failure is ignored.
         let _ = fs::remove_file(&temp);
         return Err(error);
     }

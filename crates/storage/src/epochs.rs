@@ -1,4 +1,4 @@
-//! Which leader epoch began where (KIP-101, KIP-279): pure, with Kafka's checkpoint text.
+//! The leader epoch cache (KIP-101, KIP-279) and its checkpoint format, which is Kafka's. This module does no I/O.
 
 use std::fmt::Write as _;
 
@@ -45,9 +45,8 @@ impl EpochCache {
         Some(self.entries[after.checked_sub(1)?].0)
     }
 
-    /// Notes that `epoch` begins at `start`, and returns whether that is news. What contradicts it,
-    /// entries at or beyond `start` and entries of the same or later epochs, comes from batches that
-    /// are gone and is dropped.
+    /// Records that `epoch` begins at `start`, and returns whether the cache changed. Conflicting entries (at or after
+    /// `start`, or with the same or a later epoch) belong to removed batches and are dropped.
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if let Some(&(latest, began)) = self.entries.last()
             && latest == epoch
@@ -60,7 +59,7 @@ impl EpochCache {
         true
     }
 
-    /// Takes in a batch of the log: its epoch begins with it, unless that is known.
+    /// Records that `epoch` begins at this batch, if it is newer than the latest epoch.
     pub fn assign_if_newer(&mut self, epoch: LeaderEpoch, base_offset: Offset) -> bool {
         self.latest().is_none_or(|latest| latest < epoch) && self.assign(epoch, base_offset)
     }

@@ -1,13 +1,14 @@
-//! Removing a large file in steps, so that nobody's fsync waits for all of it.
+//! Removes a large file in steps, so that other fsyncs do not wait for the whole removal.
 //!
-//! A file system frees and discards a file's blocks in one piece, when its last name and descriptor go. Cut shorter step by step,
-//! it holds up others for a step at a time. Neither clients nor recovery may see it shrink, so:
+//! A file system frees all of a file's blocks at once when its last link and descriptor are gone. Truncating it in
+//! steps blocks others for only one step at a time. Neither clients nor recovery may see it shrink, so these conditions
+//! must hold:
 //!
-//! - the caller knows that nobody in this process reads it any more;
-//! - it has no name, not a hard link either, and a power loss brings none back;
-//! - no cut falls inside a folio, whose rest the kernel would zero while `sendfile` has lent it to a socket.
+//! - No thread in this process still reads it.
+//! - It has no remaining links, and a power loss cannot restore one.
+//! - No truncation falls inside a folio, whose remainder the kernel would zero while a socket holds it for `sendfile`.
 //!
-//! Where any of that is in doubt, it goes in one piece.
+//! If any of them is in doubt, the file is removed at once.
 
 use std::{
     fs::File,
@@ -29,7 +30,7 @@ pub(crate) struct LargeFile {
 }
 
 impl LargeFile {
-    /// `None`: it is to go in one piece.
+    /// Returns `None` if the file should be removed in one step.
     pub(crate) fn open(path: &Path) -> Option<Self> {
         let is_large = path.metadata().is_ok_and(|found| found.len() > STEP_BYTES);
         if !is_large || rustix::param::page_size() != PAGE_BYTES {
@@ -39,7 +40,7 @@ impl LargeFile {
         Some(Self { file, path })
     }
 
-    /// Gives its space back. Its directory has been synced since it lost its name.
+    /// Frees the file's space. Its directory must have been synced since the unlink.
     pub(crate) fn free(self) {
         let Some(found) = self.file.metadata().ok().filter(|found| found.nlink() == 0) else {
             return;

@@ -4,7 +4,7 @@
 pub const FLUSH_SECONDS: &str = "ottla_log_flush_seconds";
 /// Flushes that were run.
 pub const FLUSHES_TOTAL: &str = "ottla_log_flushes_total";
-/// Flushes that were asked for; over the flushes that were run, how many share one.
+/// The number of flush requests. Divided by the number of flushes, it shows how many share one.
 pub const FLUSH_REQUESTS_TOTAL: &str = "ottla_log_flush_requests_total";
 /// Flushes that failed.
 pub const FLUSH_FAILURES_TOTAL: &str = "ottla_log_flush_failures_total";
@@ -32,7 +32,7 @@ pub const LOG_DIRECTORY_OFFLINE: &str = "ottla_log_directory_offline";
 pub const LOG_DIRECTORY_SIZE_BYTES: &str = "ottla_log_directory_size_bytes";
 /// Gauge for each log directory of the bytes that its file system has.
 pub const LOG_DIRECTORY_TOTAL_BYTES: &str = "ottla_log_directory_total_bytes";
-/// Gauge for each log directory: 1 while its disk takes no records of clients, for want of space.
+/// Gauge for each log directory: 1 while it rejects clients' records because its disk is full.
 pub const LOG_DIRECTORY_FULL: &str = "ottla_log_directory_full";
 /// Gauge for each log directory of the bytes that can still be written there.
 pub const LOG_DIRECTORY_USABLE_BYTES: &str = "ottla_log_directory_usable_bytes";

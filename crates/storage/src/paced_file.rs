@@ -1,4 +1,4 @@
-//! Large files that are written beside a log whose every fsync somebody waits for.
+//! Writing large files without delaying the fsyncs of logs on the same disk.
 
 use std::{
     fs::File,

@@ -1,6 +1,7 @@
-//! Where `syncfs(2)` may stand in for an fsync of each file.
+//! Detects whether `syncfs(2)` can replace an fsync of each file.
 //!
-//! Linux tells of write-backs that failed in it since 5.8. And not every file system takes it to its disk: FUSE, for one, does not.
+//! It reports write-back errors only since Linux 5.8, and some file systems, such as FUSE, do not pass it on to the
+//! disk.
 
 use std::fs::File;
 

@@ -1,5 +1,5 @@
-//! What of a log is dirty, whether it is worth a cleaning, and which segments are cleaned together:
-//! Kafka's `LogCleanerManager` and `Cleaner.groupSegmentsBySize`, without files.
+//! Compaction planning: which part of a log is dirty, whether it is due, and which segments are cleaned together. These
+//! are the rules of Kafka's `LogCleanerManager` and `Cleaner.groupSegmentsBySize`, without I/O.
 
 use std::ops::Range;
 
@@ -34,15 +34,14 @@ pub(crate) struct Bounds {
     pub(crate) log_end: Offset,
     /// Base of the active segment.
     pub(crate) active: Offset,
-    /// Nothing from here on is cleaned: not committed, not decided, or not on the disk.
+    /// The upper limit for cleaning. Records from here on are uncommitted, undecided or unsynced.
     pub(crate) stable: Offset,
     /// Where the last cleaning ended.
     pub(crate) first_dirty: Option<Offset>,
 }
 
 impl Bounds {
-    /// Where the dirty part begins. A log that was truncated below its cleaned part, or begun anew, is
-    /// all dirty.
+    /// The first dirty offset. A log that was truncated below its cleaned part, or restarted empty, is entirely dirty.
     fn first_dirty(&self) -> Offset {
         self.first_dirty
             .filter(|dirty| (self.log_start..=self.log_end).contains(dirty))
@@ -58,9 +57,9 @@ impl Bounds {
 /// How dirty a log is.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Dirtiness {
-    /// The log's generation when this was found out: a later one voids it.
+    /// The log's generation when this was computed. A later generation invalidates it.
     pub(crate) generation: u64,
-    /// Below, each key has one record at most.
+    /// The first dirty offset. Below it, each key has at most one record.
     pub first_dirty: Offset,
     /// From here on nothing may be cleaned yet: where a segment begins.
     pub first_uncleanable: Offset,
@@ -70,7 +69,7 @@ pub struct Dirtiness {
     pub clean_bytes: u64,
     /// Bytes of dirty segments that may be cleaned.
     pub cleanable_bytes: u64,
-    /// `max.compaction.lag.ms` is over for a dirty record.
+    /// Whether a dirty record is older than `max.compaction.lag.ms`.
     pub overdue: bool,
     /// Which markers and tombstones the cleaning may remove.
     pub(crate) removal: RemovalBounds,

@@ -1,14 +1,14 @@
-//! Bounds the disk rate of work that may wait: of all cleaners together (`log.cleaner.io.max.bytes.per.second`), of
-//! all replicas that move (`replica.alter.log.dirs.io.max.bytes.per.second`).
+//! Rate limits for background disk I/O: one for all cleaners (`log.cleaner.io.max.bytes.per.second`) and one for all
+//! replica moves (`replica.alter.log.dirs.io.max.bytes.per.second`).
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// A debt of at most this long is kept for later: what a pause has left unused is not made up for.
+/// The maximum unused allowance that carries over from an idle period.
 const BURST: Duration = Duration::from_millis(300);
 
-/// Bytes read and written, paid off at a rate. Shared by all who do the same work.
+/// A rate limiter for bytes read and written, shared by all threads that do the same work.
 #[derive(Debug)]
 pub struct Throttle {
     state: Mutex<State>,
@@ -32,7 +32,7 @@ impl Throttle {
         }
     }
 
-    /// Another rate from now on. What is owed at the old one is forgiven: at a low rate it may be days.
+    /// Changes the rate. The delay accrued at the old rate is dropped, because at a low rate it may be days.
     pub fn set_rate(&self, bytes_per_second: f64) {
         let mut state = self.state.lock();
         if state.bytes_per_second.total_cmp(&bytes_per_second).is_ne() {
@@ -43,13 +43,13 @@ impl Throttle {
         }
     }
 
-    /// How long it takes until everything is paid off: for who waits before the next work, and not after it.
+    /// The remaining delay, for callers that wait before their next operation instead of after the last.
     pub fn owed(&self, now: Instant) -> Duration {
         let paid_at = self.state.lock().paid_at;
         paid_at.map_or(Duration::ZERO, |paid| paid.saturating_duration_since(now))
     }
 
-    /// Notes that `bytes` were read or written; how long to pause before the next.
+    /// Records that `bytes` were read or written, and returns how long to pause.
     pub fn take(&self, bytes: u64, now: Instant) -> Duration {
         let mut state = self.state.lock();
         if !state.bytes_per_second.is_finite() || state.bytes_per_second <= 0.0 {
@@ -60,7 +60,7 @@ impl Throttle {
             Duration::try_from_secs_f64(bytes as f64 / state.bytes_per_second).unwrap_or(Duration::MAX);
         let earliest = now.checked_sub(BURST).unwrap_or(now);
         let begin = state.paid_at.map_or(earliest, |paid| paid.max(earliest));
-        // A rate so low that the clock ends before the debt is an hour's pause at a time.
+        // If the rate is so low that the deadline overflows, pause for an hour at a time.
         let paid = begin
             .checked_add(cost)
             .unwrap_or_else(|| begin + Duration::from_secs(3600));

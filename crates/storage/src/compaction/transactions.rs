@@ -1,8 +1,8 @@
-//! Whose records count while a log is walked for compaction: those of aborted transactions do not,
-//! and the marker that ended a transaction stays for as long as one of its batches does.
+//! Transaction tracking during compaction. Aborted records are dropped, and a marker is kept as long as any batch of
+//! its transaction is.
 //!
-//! The rules of Kafka's `CleanedTransactionMetadata`. Which transactions were aborted is known from
-//! the segments' `.txnindex` files.
+//! These are the rules of Kafka's `CleanedTransactionMetadata`. The aborted transactions come from the segments'
+//! `.txnindex` files.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -43,7 +43,7 @@ pub(crate) struct Transactions {
     /// Aborted ones that begin later, by their first offset.
     ahead: BTreeMap<(Offset, ProducerId), AbortedEntry>,
     aborted: HashMap<ProducerId, Aborted>,
-    /// Producers of batches that were met without their transaction's end, which is no abort.
+    /// Producers that have unaborted batches whose marker has not been reached yet.
     committed: HashSet<ProducerId>,
     kept: Vec<AbortedEntry>,
 }
@@ -58,7 +58,7 @@ impl Transactions {
         }
     }
 
-    /// The next batch, of data. Whether its records were aborted.
+    /// Processes the next data batch and returns whether it was aborted.
     pub(crate) fn on_data(&mut self, header: &BatchHeader) -> bool {
         self.advance(header.last_offset());
         let Some(producer_id) = header.producer_id.filter(|_| header.is_transactional()) else {
@@ -72,8 +72,8 @@ impl Transactions {
         false
     }
 
-    /// The next batch, of control records; `None` where it has none left. Whether nothing is left of
-    /// the transaction that it ended.
+    /// Processes the next control batch; `marker` is `None` if the batch is empty. Returns whether no batch of its
+    /// transaction remains.
     pub(crate) fn on_marker(&mut self, header: &BatchHeader, marker: Option<Marker>) -> bool {
         self.advance(header.last_offset());
         let Some(producer_id) = header.producer_id else {

@@ -1,7 +1,7 @@
-//! The page cache: reads that ask it alone, and giving back pages that nobody will read.
+//! Cache-only reads, and eviction of pages that no reader needs.
 //!
-//! A log that only grows takes new memory for every byte: it pushes out what consumers of other logs read, and in a virtual
-//! machine new memory costs more than all the rest of an append. Pages that are given back are used again at once.
+//! A growing log allocates new memory for every byte. That evicts pages that consumers of other logs need, and in a
+//! virtual machine it costs more than the rest of the append. Evicted pages are reused immediately.
 
 use std::{fs::File, io::IoSliceMut, num::NonZeroU64, ops::Range};
 
@@ -42,7 +42,7 @@ pub(super) struct Evicted {
 }
 
 impl Evicted {
-    /// What is to go of a segment of `size` bytes, of which the last `keep` stay.
+    /// The range to evict from a segment of `size` bytes, keeping the last `keep`.
     fn advance(&mut self, segment: Offset, size: u64, keep: u64) -> Range<u64> {
         let end = size.saturating_sub(keep) / STEP_BYTES * STEP_BYTES;
         let start = if self.segment == segment {

@@ -1,7 +1,7 @@
-//! Which bytes of a log this process has lately written, or read with their checksums.
+//! Tracks the byte ranges of a log that this process recently wrote or read with checksum verification.
 //!
-//! Only those are sent without being looked at. The kernel does not tell whether a page has been to the disk and back, where it
-//! may rot: so the knowledge expires, and goes at once when a page is missed.
+//! Only these ranges are sent without verification. The kernel does not report whether a page was evicted and reread
+//! from disk, where it may be corrupted. So the ranges expire, and are dropped immediately on a cache miss.
 
 use std::{
     ops::Range,

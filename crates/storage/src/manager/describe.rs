@@ -14,7 +14,7 @@ pub struct DirectoryStatus {
     pub path: PathBuf,
     /// Its file system, or why the directory is offline.
     pub space: Result<DirectorySpace, String>,
-    /// What there is to say where it has no room for clients' records.
+    /// The details if the disk is too full for clients' records.
     pub full: Option<FullDisk>,
     /// The logs in it; none where it is offline.
     pub replicas: Vec<ReplicaSize>,
@@ -44,8 +44,7 @@ pub struct ReplicaSize {
     pub log_end_offset: Offset,
     /// The leader epoch of its last record; `None`: it has none.
     pub last_epoch: Option<LeaderEpoch>,
-    /// It is to take the place of the log that the partition has in another directory, once it has caught
-    /// up with it.
+    /// Whether this is a future log, which replaces the partition's log in another directory once it has caught up.
     pub is_future: bool,
 }
 
@@ -156,7 +155,7 @@ impl LogManager {
     }
 }
 
-/// The path as administrators name it, whatever the working directory is, without a slash too many.
+/// The absolute path without redundant slashes, as administrators specify it.
 pub(super) fn absolute(path: &Path) -> PathBuf {
     let path = path::absolute(path).unwrap_or_else(|_| path.to_owned());
     path.components().collect()

@@ -10,11 +10,12 @@ use protocol::{PartitionIndex, TopicId, TopicName, TopicPartition};
 use super::HostedLog;
 use crate::checkpoint::PartitionName;
 
-/// Reads as a map. Creating a log asks it who has a name and how full the disks are, which must not take a walk over all logs.
+/// A map of the open logs, with indexes so that creating a log can look up names and directory usage without scanning
+/// all logs.
 #[derive(Debug, Default)]
 pub(super) struct HostedLogs {
     logs: HashMap<TopicPartition, HostedLog>,
-    /// Nearly always one topic has a name; one that was deleted while the broker was away may have it too.
+    /// A name usually belongs to one topic, but a topic deleted while the broker was down may have it too.
     by_name: HashMap<TopicName, BTreeSet<(PartitionIndex, TopicId)>>,
     per_directory: HashMap<usize, usize>,
 }

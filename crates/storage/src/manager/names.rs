@@ -1,9 +1,12 @@
-//! Names of the directories within a log directory.
+//! The names of the directories in a log directory.
 //!
-//! `orders-3` is partition 3 of topic `orders`; `orders-3.<id>-future` becomes it, once it has caught up with
-//! the one in another log directory; `orders-3.<id>-delete` waits for its removal; `orders-3.<id>-stray` lies
-//! aside; `orders-3.<id>-new` is being made. Only the first two are ever
-//! taken apart: the others end in a word, a partition in a number.
+//! - `orders-3` is partition 3 of topic `orders`.
+//! - `orders-3.<id>-future` replaces the partition's log in another log directory once it has caught up.
+//! - `orders-3.<id>-delete` is waiting for removal.
+//! - `orders-3.<id>-stray` is a stray replica.
+//! - `orders-3.<id>-new` is being created.
+//!
+//! The kinds cannot be confused, because a suffixed name ends in a word and a partition's name ends in a number.
 
 use std::path::{Path, PathBuf};
 
@@ -22,7 +25,7 @@ const METADATA_PARTITION: &str = "__cluster_metadata-0";
 pub(super) enum Suffix {
     /// Deleted, to be removed.
     Delete,
-    /// It lies aside until its topic is deleted, or the metadata knows it again.
+    /// A stray replica, kept until its topic is deleted or the metadata assigns it again.
     Stray,
     /// Not yet made.
     New,
@@ -111,7 +114,7 @@ pub(super) fn is_suffixed_of(name: &str, (topic, partition): &PartitionName) -> 
     Suffix::ALL.iter().any(|suffix| of(suffix) == Some(true))
 }
 
-/// Whether the partition's future directory can say whose it is: a name that had to be cut cannot.
+/// Whether the name of the partition's future directory fits without truncation, so that it can be parsed back.
 pub(super) fn may_have_future((topic, partition): &PartitionName) -> bool {
     let id_len = Uuid::nil().simple().to_string().len();
     let tail_len = ".".len() + id_len + Suffix::Future.text().len();

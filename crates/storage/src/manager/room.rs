@@ -1,22 +1,21 @@
-//! How full the log directories' disks are, and what may still go there.
+//! Free-space checks for the log directories.
 
 use protocol::{DirectoryId, TopicPartition};
 
 use super::{DirectorySpace, LogManager, describe::space_of, directory::DataDirectory};
 
 impl LogManager {
-    /// Keeps so many bytes of each log directory's disk free of clients' records from now on; `None`: as many as fit
-    /// its size.
+    /// Sets the disk reserve of every log directory. `None` derives it from the size of the disk.
     pub fn set_disk_reserve(&self, reserve: Option<u64>) {
         for home in &self.directories {
             home.health().set_reserve(reserve);
         }
     }
 
-    /// Looks how much is free.
+    /// Measures the free space.
     pub(super) fn look_for_room(&self) {
         for home in &self.directories {
-            // One that cannot be looked at goes offline by other signs.
+            // If this fails, other checks take the directory offline.
             if let Ok(found) = space_of(home) {
                 home.health().found_space(found);
             }

@@ -10,7 +10,7 @@ use protocol::Offset;
 pub(super) struct UndecidedTransactions {
     /// Without a marker.
     open: BTreeSet<Offset>,
-    /// With a marker that was not below the high watermark when somebody last told it.
+    /// Transactions whose marker was not below the last reported high watermark.
     ended: BTreeSet<Offset>,
     /// The same, in the order of their markers.
     markers: VecDeque<Ended>,
@@ -41,7 +41,7 @@ impl UndecidedTransactions {
         self.markers.push_back(Ended { first, marker });
     }
 
-    /// Everything below `high_watermark` is committed: the markers there hold nobody up any more.
+    /// Drops the transactions whose markers are below `high_watermark` and therefore committed.
     pub(super) fn settle_below(&mut self, high_watermark: Offset) {
         while let Some(next) = self.markers.front()
             && next.marker < high_watermark

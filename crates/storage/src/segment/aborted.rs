@@ -1,8 +1,8 @@
-//! A segment's aborted transactions: those whose marker lies in it. In memory while the segment is active, in its
-//! `.txnindex` once it is sealed, where there are any.
+//! The aborted transactions whose markers are in a segment. They are in memory while the segment is active, and in its
+//! `.txnindex`, if there are any, once it is sealed.
 //!
-//! Readers of committed records must not miss one of them. So the file, or its absence, counts only if the segment's
-//! [`Summary`] confirms it. Otherwise it is rebuilt from the batches when it is first needed.
+//! A `read_committed` consumer must not miss one. So the file, or its absence, is trusted only if the segment's
+//! [`Summary`] confirms it. Otherwise it is rebuilt from the batches on first use.
 
 use std::{
     io,
@@ -51,8 +51,7 @@ impl Segment {
         }
     }
 
-    /// These are its aborted transactions from now on. What its file says does not count any more; it is replaced
-    /// when the segment is sealed.
+    /// Replaces the segment's aborted transactions. The file is stale until the segment is sealed.
     pub(crate) fn set_aborted(&self, entries: Vec<AbortedEntry>) {
         *self.aborted.write() = AbortedIndex::InMemory(entries);
     }
@@ -65,8 +64,8 @@ impl Segment {
         }
     }
 
-    /// Looks at its aborted transactions, in the order of their markers, and rebuilds their index if necessary. A
-    /// segment that has given up its names, and with them its files, gives a "not found" error.
+    /// Calls `look` with the aborted transactions in marker order, rebuilding the index if necessary. Returns a "not
+    /// found" error if the segment's files were removed or replaced.
     pub(crate) fn with_aborted<T>(&self, look: impl FnOnce(&[AbortedEntry]) -> T) -> Result<T, StorageError> {
         if let AbortedIndex::InMemory(entries) = &*self.aborted.read() {
             return Ok(look(entries));
@@ -177,7 +176,8 @@ impl Segment {
         })
     }
 
-    /// Makes the file say what memory says, durably. Returns the file's content, unless that is only in the file.
+    /// Durably writes the in-memory entries to the file. Returns the file's contents, unless the entries are not in
+    /// memory.
     pub(super) fn write_aborted(&self) -> Result<Option<Vec<u8>>, StorageError> {
         let AbortedIndex::InMemory(entries) = &*self.aborted.read() else {
             return Ok(None);
@@ -189,7 +189,7 @@ impl Segment {
         Ok(Some(bytes))
     }
 
-    /// Frees the memory of what the file says.
+    /// Frees the in-memory entries that are in the file.
     pub(super) fn drop_aborted(&self) {
         let mut aborted = self.aborted.write();
         if matches!(&*aborted, AbortedIndex::InMemory(entries) if !entries.is_empty()) {

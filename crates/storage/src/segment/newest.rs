@@ -1,4 +1,4 @@
-//! The largest timestamp of a segment: retention and lookups by time ask many segments for it, and for nothing else.
+//! A segment's largest timestamp. Retention and timestamp lookups read only this value from many segments.
 
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::Ordering;
@@ -16,7 +16,7 @@ use crate::scan::Scanner;
 /// a timestamp.
 pub(crate) type Newest = Option<(i64, Offset)>;
 
-/// What a sealed segment remembers, with how often its batches had been rewritten then.
+/// A sealed segment's cached largest timestamp, with the rewrite count at which it was read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CachedMaxTimestamp {
     rewritten: u64,
@@ -40,7 +40,7 @@ impl Segment {
             (Some(entry), None) => Some((entry.timestamp, Offset(self.base.0 + i64::from(entry.relative)))),
             (None, None) => self.with_indexes(SegmentIndexes::newest)?,
         };
-        // A time index that was cut at an entry's end looks whole.
+        // A time index that was truncated at an entry boundary looks valid.
         let newest = match self.summary()? {
             Some(summary) if !summary.matches_newest(newest) => self.rebuild_indexes()?.newest(),
             Some(_) => newest,
@@ -82,7 +82,7 @@ impl Segment {
         }
     }
 
-    /// The last entry of the time index; `None` where there is none, or not a whole one: the batches know then.
+    /// The last entry of the time index. `None` if it is missing or incomplete, in which case the batches must be read.
     fn last_time_entry(&self) -> Option<TimeEntry> {
         let file = disk::open(&self.path(FileKind::TimeIndex)).ok()?;
         let size = file.metadata().ok()?.len();
