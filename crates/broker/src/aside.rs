@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::PartitionIndex;
-use storage::{StrayLog, LogManager};
+use storage::{LogManager, StrayLog};
 use tokio_util::sync::CancellationToken;
 
 use crate::http::{TransientSeries, label_value};

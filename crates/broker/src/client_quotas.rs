@@ -7,7 +7,7 @@ use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 use security::quota::{self, Given, Limit, QuotaKey, Usage};
 
-use crate::service::{Caller, QuotaViolationPolicy, Identity};
+use crate::service::{Caller, Identity, QuotaViolationPolicy};
 use crate::session::ImageStore;
 
 /// The cluster's quotas, and their usage on this broker.

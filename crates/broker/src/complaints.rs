@@ -54,12 +54,7 @@ impl LogRateLimiter {
         let mine = now >= next
             && ledger
                 .next_ms
-                .compare_exchange(
-                    next,
-                    now + LOG_INTERVAL_MS,
-                    Ordering::Relaxed,
-                    Ordering::Relaxed,
-                )
+                .compare_exchange(next, now + LOG_INTERVAL_MS, Ordering::Relaxed, Ordering::Relaxed)
                 .is_ok();
         if mine {
             let swallowed = ledger.swallowed.swap(0, Ordering::Relaxed);

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::context::BrokerContext;
 use crate::http::{TransientSeries, label_value};
 use crate::metric_names;
-use crate::service::{Leaders, ForwardingPolicy};
+use crate::service::{ForwardingPolicy, Leaders};
 use coordinator::group::{GROUP_STATES, GroupLag, GroupShard};
 pub(crate) use history::LagHistory;
 use history::Measured;
@@ -106,7 +106,9 @@ fn query((topic, partition): &Place, at: At) -> OffsetQuery {
 /// The offsets of the partitions whose leaders respond.
 async fn offsets_at(broker: &BrokerContext, places: &BTreeSet<Place>, at: At) -> BTreeMap<Place, i64> {
     let queries = places.iter().map(|place| query(place, at)).collect();
-    let answers = Leaders(broker).find_offsets(queries, ForwardingPolicy::Cluster).await;
+    let answers = Leaders(broker)
+        .find_offsets(queries, ForwardingPolicy::Cluster)
+        .await;
     places
         .iter()
         .zip(answers)

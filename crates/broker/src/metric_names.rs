@@ -113,10 +113,7 @@ pub fn describe() {
         Unit::Seconds,
         "Time until a listener's certificate expires"
     );
-    describe_gauge!(
-        PLAIN_NODE_CONNECTIONS,
-        "Connections from other nodes without TLS"
-    );
+    describe_gauge!(PLAIN_NODE_CONNECTIONS, "Connections from other nodes without TLS");
     describe_gauge!(
         BROKER_READY,
         "1 if this broker is registered, caught up and unfenced"

@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker::config::{ConnectionLimits, HostPort};
 use broker::http::{Readiness, recorder, router};
 use broker::listener::{
-    PeerPolicy, ConnectionGate, Http2Windows, KafkaService, Peer, Services, SniffedStream, Tls, bind, serve,
+    ConnectionGate, Http2Windows, KafkaService, Peer, PeerPolicy, Services, SniffedStream, Tls, bind, serve,
 };
 use futures::future::BoxFuture;
 use protocol::BrokerId;
@@ -69,7 +69,11 @@ impl Port {
         };
         let services = Services {
             tls,
-            audience: if kafka { PeerPolicy::Clients } else { PeerPolicy::Nodes },
+            audience: if kafka {
+                PeerPolicy::Clients
+            } else {
+                PeerPolicy::Nodes
+            },
             web: router(
                 recorder().handle(),
                 Arc::new(readiness),

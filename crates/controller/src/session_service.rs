@@ -21,8 +21,8 @@ use transport::Membership;
 
 use crate::decisions::SessionId;
 use crate::event_loop::{
-    ActiveController, ActiveView, Event, OpenSession, OpenedSession, SessionEnd, SessionEvent,
-    OpenSessionError, SessionSignal,
+    ActiveController, ActiveView, Event, OpenSession, OpenSessionError, OpenedSession, SessionEnd,
+    SessionEvent, SessionSignal,
 };
 use crate::identity::NodeIdentity;
 use crate::raft::CommittedLog;
@@ -202,7 +202,12 @@ impl SessionService {
     }
 
     /// Tells the broker what there is to tell, until the session ends.
-    async fn tell(&self, opened: OpenedSession, next: Offset, outbound: &Outbound) -> Result<(), StreamClosed> {
+    async fn tell(
+        &self,
+        opened: OpenedSession,
+        next: Offset,
+        outbound: &Outbound,
+    ) -> Result<(), StreamClosed> {
         let epoch = opened.controller_epoch;
         let mut metadata_sender = MetadataSender {
             log: &self.log,

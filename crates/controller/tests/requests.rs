@@ -13,7 +13,7 @@ use protocol::grpc::v1::{
     UnregisterBrokerRequest,
 };
 use protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicPartition};
-use support::{FakeBroker, TIMEOUT, Quorum};
+use support::{FakeBroker, Quorum, TIMEOUT};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;

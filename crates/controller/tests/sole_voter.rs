@@ -19,7 +19,7 @@ use protocol::grpc::v1::raft_client::RaftClient;
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use security::scram::{ScramCredential, ScramMechanism};
 use storage::meta_properties;
-use support::{FakeBroker, TIMEOUT, Quorum, SESSION_TIMEOUT, channel, cluster_id, hello, raft_settings};
+use support::{FakeBroker, Quorum, SESSION_TIMEOUT, TIMEOUT, channel, cluster_id, hello, raft_settings};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;

@@ -483,11 +483,13 @@ impl ClusterImage {
         let known = known.map_or(0, |known| known.max);
         if *level > i32::from(known) {
             // Later entries may use formats that require this level.
-            return Err(RecordApplyError::Unreadable(Unreadable::Newer(ApplyError::FeatureLevel {
-                feature: name.clone(),
-                level: *level,
-                known,
-            })));
+            return Err(RecordApplyError::Unreadable(Unreadable::Newer(
+                ApplyError::FeatureLevel {
+                    feature: name.clone(),
+                    level: *level,
+                    known,
+                },
+            )));
         }
         let level =
             i16::try_from(*level).map_err(|_| format!("feature {name:?} cannot have level {level}"))?;

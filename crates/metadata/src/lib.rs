@@ -31,7 +31,7 @@ pub use image::{
     BrokerRegistration, ClusterImage, ConfigResource, Endpoint, Lineage, PartitionRegistration, Topic,
     TopicDirectory,
 };
-pub use image_apply::{ApplyError, AppliedEntry};
+pub use image_apply::{AppliedEntry, ApplyError};
 pub use leader_counts::LeaderCounts;
 pub use records::METADATA_FORMAT_VERSION;
 pub use recovered_image::{RecoveredImageError, recovered_image, with_epochs_of};

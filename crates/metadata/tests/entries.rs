@@ -1,7 +1,8 @@
 //! Which entries have an effect: those of the claim, without a gap, but for records that contradict the image.
 
 use metadata::{
-    ApplyError, ClusterImage, AppliedEntry, Lineage, SnapshotReader, delta::ImageDelta, records, snapshot_entries,
+    AppliedEntry, ApplyError, ClusterImage, Lineage, SnapshotReader, delta::ImageDelta, records,
+    snapshot_entries,
 };
 use proptest::prelude::*;
 use protocol::features::{METADATA_VERSION, SUPPORTED};

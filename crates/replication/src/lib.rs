@@ -52,8 +52,8 @@ pub use state::{
     LeaderState, LogView, PartitionState, Proposal, Role, Transition,
 };
 pub use storage::{
-    AbortedTransaction, CompactionProgress, TransactionVerification, OpenTransaction, Origin, Permit, ProducerEntry,
-    RemovalBounds, TimestampedOffset, TransactionGuard,
+    AbortedTransaction, CompactionProgress, OpenTransaction, Origin, Permit, ProducerEntry, RemovalBounds,
+    TimestampedOffset, TransactionGuard, TransactionVerification,
 };
 pub use time::Now;
 pub use waiters::AppendResult;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use metadata::configs::{ThrottleSide, ReplicationRates};
+use metadata::configs::{ReplicationRates, ThrottleSide};
 use storage::Throttle;
 
 use crate::metric_names;

@@ -15,8 +15,8 @@ use protocol::{
     ProducerId, TopicName, TopicPartition,
 };
 use replication::{
-    Acks, AssignError, DirectoryChannel, EndTransaction, TransactionVerification, Origin, Partition, PartitionAppendError,
-    Permit, ProduceAppend, RoleError,
+    Acks, AssignError, DirectoryChannel, EndTransaction, Origin, Partition, PartitionAppendError, Permit,
+    ProduceAppend, RoleError, TransactionVerification,
 };
 use support::{Broker, Cluster, ONE, TWO, append, eventually, produce, read_from, soon};
 use tokio::time::{Instant, timeout_at};
@@ -512,7 +512,9 @@ async fn a_batch_that_was_verified_before_its_abort_is_rejected_after_a_move() {
     broker.catch_up().await;
     let partition = broker.partition(tp);
     let (producer_id, producer_epoch, version) = (ProducerId(7), ProducerEpoch(0), TransactionVersion::V1);
-    let Ok(TransactionVerification::Ask(guard)) = partition.join_transaction(producer_id, producer_epoch, version) else {
+    let Ok(TransactionVerification::Ask(guard)) =
+        partition.join_transaction(producer_id, producer_epoch, version)
+    else {
         panic!("no transaction is open");
     };
     let marker = EndMarker {

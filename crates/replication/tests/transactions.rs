@@ -7,8 +7,8 @@ use protocol::{
     batch::{BatchBuilder, EndMarker, TransactionEnd, TransactionVersion},
 };
 use replication::{
-    AbortedTransaction, Acks, AppendResult, AppendTicket, EndTransaction, FetchRead, Isolation, TransactionVerification,
-    Origin, Partition, PartitionAppendError, Permit, ProduceAppend, RoleError,
+    AbortedTransaction, Acks, AppendResult, AppendTicket, EndTransaction, FetchRead, Isolation, Origin,
+    Partition, PartitionAppendError, Permit, ProduceAppend, RoleError, TransactionVerification,
 };
 use support::{Broker, Cluster, ONE, TWO, append, read_from, replicate, soon};
 

@@ -10,7 +10,7 @@ use std::{
 use crate::{
     error::StorageError,
     manager::DirectorySpace,
-    space::{FullDisk, SpaceLevel, Space},
+    space::{FullDisk, Space, SpaceLevel},
 };
 
 /// A callback for when a directory goes offline or its disk space level changes. It runs on the thread that detected

@@ -41,7 +41,9 @@ impl HintStore {
         // sled may panic on damaged files, so a panic counts as a failure to open.
         match panic::catch_unwind(|| Self::open_existing(path)).unwrap_or(Err(HintError::Panicked)) {
             Ok(Some(store)) => return Ok(store),
-            Ok(None) => tracing::info!(path = %path.display(), "the hint store has another format; recreating it"),
+            Ok(None) => {
+                tracing::info!(path = %path.display(), "the hint store has another format; recreating it")
+            }
             Err(error) => tracing::warn!(path = %path.display(), %error, "hint store begun anew"),
         }
         match fs::remove_dir_all(path) {

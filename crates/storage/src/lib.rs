@@ -89,14 +89,14 @@ pub use log::{
 };
 pub use log_config::LogConfig;
 pub use manager::{
-    StrayLog, StrayReason, CleanerConfig, CleanupBounds, DeletionClock, DirectorySpace, DirectoryStatus,
-    LogManager, ManagerConfig, NamedDirectory, NewLog, OpenError, RemoveStrayError, ReplicaSize,
-    StartupReport, WallClock,
+    CleanerConfig, CleanupBounds, DeletionClock, DirectorySpace, DirectoryStatus, LogManager, ManagerConfig,
+    NamedDirectory, NewLog, OpenError, RemoveStrayError, ReplicaSize, StartupReport, StrayLog, StrayReason,
+    WallClock,
 };
 pub use paced_file::PacedFile;
 pub use producers::{
-    TransactionVerification, OpenTransaction, Origin, Permit, ProducerBatch, ProducerEntry, ProducerError, ProducerState,
-    SequenceCheck, SequenceError, TransactionError, TransactionGuard,
+    OpenTransaction, Origin, Permit, ProducerBatch, ProducerEntry, ProducerError, ProducerState,
+    SequenceCheck, SequenceError, TransactionError, TransactionGuard, TransactionVerification,
 };
 pub use recovery::RecoveryReport;
 pub use space::FullDisk;

@@ -20,8 +20,8 @@ use parking_lot::{Condvar, Mutex, RwLock};
 use protocol::{BrokerEpoch, BrokerId, ClusterId, DirectoryId, TopicName, TopicPartition};
 
 use crate::{
-    checkpoint::PartitionName, clean_shutdown, error::StorageError, flush::Flusher, health::DirectoryChangeNotifier, log::Log,
-    log_config::LogConfig,
+    checkpoint::PartitionName, clean_shutdown, error::StorageError, flush::Flusher,
+    health::DirectoryChangeNotifier, log::Log, log_config::LogConfig,
 };
 
 mod aside;
@@ -45,7 +45,7 @@ mod retry;
 mod room;
 mod startup;
 
-pub use aside::{StrayLog, StrayReason, RemoveStrayError};
+pub use aside::{RemoveStrayError, StrayLog, StrayReason};
 pub use background::CleanupBounds;
 pub use cleaner::CleanerConfig;
 pub use deletion_clock::{DeletionClock, WallClock};

@@ -16,7 +16,9 @@ use protocol::{
     batch::{BatchHeader, EndMarker, TransactionEnd},
 };
 
-pub use admission::{TransactionVerification, Origin, Permit, ProducerError, TransactionError, TransactionGuard};
+pub use admission::{
+    Origin, Permit, ProducerError, TransactionError, TransactionGuard, TransactionVerification,
+};
 
 use self::undecided::UndecidedTransactions;
 use crate::format::AbortedEntry;

@@ -126,7 +126,8 @@ impl Space {
         let before = std::mem::take(&mut state.room);
         state.reserve = reserve;
         state.judge();
-        self.is_short.store(state.room > SpaceLevel::Ample, Ordering::Release);
+        self.is_short
+            .store(state.room > SpaceLevel::Ample, Ordering::Release);
         state.room != before
     }
 
@@ -135,7 +136,8 @@ impl Space {
         let mut state = self.state.lock();
         state.found = Some(found);
         let has_changed = state.judge();
-        self.is_short.store(state.room > SpaceLevel::Ample, Ordering::Release);
+        self.is_short
+            .store(state.room > SpaceLevel::Ample, Ordering::Release);
         has_changed
     }
 

@@ -16,8 +16,8 @@ use protocol::{
 };
 use replication::streams::stream_state::FollowerStream;
 use replication::{
-    AlterIsr, AlteredPartition, Assignment, Effects, EpochLookup, EventContext, IsrError, Now, PartitionState, Role,
-    Transition,
+    AlterIsr, AlteredPartition, Assignment, Effects, EpochLookup, EventContext, IsrError, Now,
+    PartitionState, Role, Transition,
 };
 
 use crate::context::Context;

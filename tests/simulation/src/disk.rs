@@ -6,7 +6,7 @@ use bytes::Bytes;
 use metadata::ClusterImage;
 use protocol::batch::{BatchBuilder, BatchHeader, Batches};
 use protocol::{DirectoryId, LeaderEpoch, Offset, TopicPartition};
-use replication::{EpochLookup, LogView, LogPosition};
+use replication::{EpochLookup, LogPosition, LogView};
 use storage::epochs::EpochCache;
 use storage::producers::ProducerState;
 

@@ -1,7 +1,7 @@
 //! Raft by what it promises: one committed log, the tail of a deposed leader kept or lost, deposed leaders
 //! that do not know it yet, and proposals that it refuses and later ones that it takes in the same term.
 
-use metadata::{ClusterImage, AppliedEntry, records};
+use metadata::{AppliedEntry, ClusterImage, records};
 use protocol::grpc::v1::{MetadataEntry, metadata_record::Record};
 use protocol::{ClaimId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 

@@ -3,13 +3,13 @@
 
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use replication::streams::stream_state::{
-    AppendWork, FollowerStream, FollowerView, Lane, LeaderStream, LeaderView, LogRepair, RepairWork, LeaderAction,
-    FollowerReadRequest, LogOperation,
+    AppendWork, FollowerReadRequest, FollowerStream, FollowerView, Lane, LeaderAction, LeaderStream,
+    LeaderView, LogOperation, LogRepair, RepairWork,
 };
 use replication::streams::{HEARTBEAT, IDLE_TIMEOUT};
 use replication::{
-    Effects, FollowerFetchError, FetchVerdict, FollowerStatus, FollowerFetch, FollowerSnapshot, LeaderOffsets,
-    Now, ReplicaRead, RoleError,
+    Effects, FetchVerdict, FollowerFetch, FollowerFetchError, FollowerSnapshot, FollowerStatus,
+    LeaderOffsets, Now, ReplicaRead, RoleError,
 };
 
 use crate::broker::{Broker, Following};
@@ -146,7 +146,13 @@ impl Broker {
 
     /// The disk has read for a follower: what the log has by now. It counts if the log was not cut since the read
     /// was allowed.
-    pub(crate) fn read_done(&mut self, conn: Conn, order: &FollowerReadRequest, judged: Judged, context: &mut Context) {
+    pub(crate) fn read_done(
+        &mut self,
+        conn: Conn,
+        order: &FollowerReadRequest,
+        judged: Judged,
+        context: &mut Context,
+    ) {
         let mut read = ReplicaRead {
             batches: bytes::Bytes::new(),
             base: order.from,

@@ -17,8 +17,8 @@ use protocol::{
     TopicId, TopicName, TopicPartition,
 };
 use replication::{
-    AlterIsr, AlteredPartition, Assignment, EpochLookup, EventContext, FollowerFetch, LogView, Now, PartitionState,
-    LogPosition,
+    AlterIsr, AlteredPartition, Assignment, EpochLookup, EventContext, FollowerFetch, LogPosition, LogView,
+    Now, PartitionState,
 };
 
 const LEADER: BrokerId = BrokerId(1);

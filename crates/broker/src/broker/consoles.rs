@@ -8,7 +8,7 @@ use tonic::Status;
 use tonic::service::Routes;
 
 use crate::config::{BrokerConfig, ListenerConfig, SecurityProtocol};
-use crate::http::console::{About, Console, ConsoleRights, JsonCalls, AuthorizationMode, Login, Names};
+use crate::http::console::{About, AuthorizationMode, Console, ConsoleRights, JsonCalls, Login, Names};
 use crate::identity::NodeIdentity;
 
 /// What the consoles of a broker's listeners have in common.

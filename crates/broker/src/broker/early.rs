@@ -18,7 +18,7 @@ use crate::http::{self, Readiness};
 use crate::identity::NodeIdentity;
 use crate::internal_server::NodeService;
 use crate::listener::{
-    self, PeerPolicy, ConnectionGate, Http2Windows, KafkaService, Peer, Services, SniffedStream, Tls,
+    self, ConnectionGate, Http2Windows, KafkaService, Peer, PeerPolicy, Services, SniffedStream, Tls,
 };
 use crate::login;
 

@@ -27,7 +27,7 @@ use crate::grpc_records::RecordsService;
 use crate::http::{self, MetricNamesPolicy, MetricsPage};
 use crate::identity::NodeIdentity;
 use crate::internal_server::NodeService;
-use crate::listener::{self, PeerPolicy, ConnectionGate, Http2Windows, Services, Tls, keep_certificate};
+use crate::listener::{self, ConnectionGate, Http2Windows, PeerPolicy, Services, Tls, keep_certificate};
 use crate::login::{self, StaleGuard, Verifier};
 use crate::peers::{self, RelayService};
 use crate::service::{Caller, INTERNAL_PORT, Service};

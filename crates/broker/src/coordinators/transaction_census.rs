@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator::transaction::{TransactionStats, Status};
+use coordinator::transaction::{Status, TransactionStats};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 

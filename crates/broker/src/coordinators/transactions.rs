@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use coordinator::runtime::{self, Shards, placement};
 use coordinator::transaction::{
-    TransactionStats, MarkerCommand, TransactionConfig, TransactionReply, TransactionRequest, TransactionShard,
+    MarkerCommand, TransactionConfig, TransactionReply, TransactionRequest, TransactionShard,
+    TransactionStats,
 };
 use coordinator::transaction_runtime::TransactionContextSource;
 use metadata::ClusterImage;

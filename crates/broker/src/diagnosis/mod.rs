@@ -107,8 +107,9 @@ async fn collect(broker: &BrokerContext) -> Result<DiagnoseBrokerResponse, Statu
                 .map(|voter| peers::check(identity, voter.id, &voter.address))
         ),
     );
-    let directories = directories
-        .map_err(|error| Status::unavailable(format!("the broker cannot inspect its log directories: {error}")))?;
+    let directories = directories.map_err(|error| {
+        Status::unavailable(format!("the broker cannot inspect its log directories: {error}"))
+    })?;
     let node_tls = config.node_tls.server();
     Ok(DiagnoseBrokerResponse {
         process: Some(process),

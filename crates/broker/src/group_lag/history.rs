@@ -171,7 +171,8 @@ impl GroupHistory {
         let Some(last) = self.samples.back() else {
             return LagTrend::TrendUnknown;
         };
-        let is_stuck = |place: &PartitionProgress| place.waiting_since.is_some_and(|since| last.at - since >= STUCK);
+        let is_stuck =
+            |place: &PartitionProgress| place.waiting_since.is_some_and(|since| last.at - since >= STUCK);
         if self.places.values().any(is_stuck) {
             return LagTrend::Stuck;
         }

@@ -118,7 +118,11 @@ pub(super) fn topics(view: &View, include_internal: bool) -> ListTopicsResponse 
 
 /// Adds what is known of each topic. Who asks for what is `Here` gets the topics that this broker leads something of, and
 /// adds them up.
-pub(super) fn add_figures(listed: &mut ListTopicsResponse, known: &TopicStatsByName, reach: ForwardingPolicy) {
+pub(super) fn add_figures(
+    listed: &mut ListTopicsResponse,
+    known: &TopicStatsByName,
+    reach: ForwardingPolicy,
+) {
     for topic in &mut listed.topics {
         topic.figures = known.topics.get(&topic.name).copied();
         if reach == ForwardingPolicy::Cluster {

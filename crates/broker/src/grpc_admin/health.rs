@@ -26,7 +26,7 @@ use tonic::Status;
 use super::{denied, log_directories};
 use crate::service::{ForwardingPolicy, Service};
 use causes::Causes;
-use partitions::{PartitionProblems, PartitionProblemKind};
+use partitions::{PartitionProblemKind, PartitionProblems};
 
 /// How long brokers and controllers have to answer: whoever is slower is part of the picture.
 const PATIENCE: Duration = Duration::from_secs(3);

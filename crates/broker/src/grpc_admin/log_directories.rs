@@ -11,11 +11,11 @@ use protocol::grpc::v1::{
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex};
 use replication::LogDirectory;
 use security::acl::Operation;
-use storage::{StrayLog, RemoveStrayError};
+use storage::{RemoveStrayError, StrayLog};
 use tonic::{Code, Status};
 
 use super::{QUESTION, denied, describe};
-use crate::service::{NotRemoved, ForwardingPolicy, Service};
+use crate::service::{ForwardingPolicy, NotRemoved, Service};
 
 /// The broker with its log directories.
 pub(super) async fn describe_broker(
@@ -113,7 +113,11 @@ pub(super) async fn remove_aside(
 }
 
 /// Whether this broker is the one that is asked.
-pub(super) fn is_asked_here(service: &Service, id: BrokerId, reach: ForwardingPolicy) -> Result<bool, Status> {
+pub(super) fn is_asked_here(
+    service: &Service,
+    id: BrokerId,
+    reach: ForwardingPolicy,
+) -> Result<bool, Status> {
     let me = service.broker_id();
     if id != me && reach == ForwardingPolicy::Here {
         let why = format!("this is broker {me}, not {id}: its address leads to another broker");

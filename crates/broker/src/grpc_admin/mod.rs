@@ -58,7 +58,7 @@ use tonic::{Request, Response, Status};
 use crate::context::BrokerContext;
 use crate::controller_client::ControllerError;
 use crate::peers::{admin, kafka_error};
-use crate::service::{Caller, Confirmation, NoMetadataYet, NotDescribed, ForwardingPolicy, Service};
+use crate::service::{Caller, Confirmation, ForwardingPolicy, NoMetadataYet, NotDescribed, Service};
 
 /// How long a change may take where the caller does not say.
 const DEFAULT_TIMEOUT_MS: u32 = 30_000;

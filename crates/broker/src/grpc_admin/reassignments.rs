@@ -113,7 +113,11 @@ async fn sizes(service: &Service, under_way: &[(TopicPartition, &str, &Partition
             broker_id: id.get(),
             sizes_of: topics.into_iter().map(topic).collect(),
         };
-        let answer = tokio::time::timeout(SIZES, describe_broker(service, request, ForwardingPolicy::Cluster)).await;
+        let answer = tokio::time::timeout(
+            SIZES,
+            describe_broker(service, request, ForwardingPolicy::Cluster),
+        )
+        .await;
         match answer {
             Ok(Ok(described)) => described.sizes.into_iter().map(|size| (id, size)).collect(),
             Ok(Err(_)) | Err(_) => Vec::new(),

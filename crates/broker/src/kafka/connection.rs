@@ -23,7 +23,7 @@ use super::{
     frame::FrameError,
     frames::{Frame, Frames},
     handlers::api_versions,
-    login::{SaslAuthenticator, NotLoggedIn},
+    login::{NotLoggedIn, SaslAuthenticator},
     refused_batches::RefusedBatches,
     throttle::{self, ThrottledRequest},
 };
@@ -34,7 +34,7 @@ use crate::context::BrokerContext;
 use crate::listener::SniffedStream;
 use crate::login::{StaleGuard, StaleMetadata, Verifier};
 use crate::metric_names;
-use crate::service::{Caller, ClientConnection, QuotaViolationPolicy, Identity, Service};
+use crate::service::{Caller, ClientConnection, Identity, QuotaViolationPolicy, Service};
 
 /// Produce requests of one connection that may wait for their acknowledgements together.
 const PIPELINE: usize = 64;

@@ -109,7 +109,12 @@ mod tests {
             (PeerPolicy::Members, node, "/ottla.v1.Raft/Vote", true),
             (PeerPolicy::Members, node, "/metrics", true),
             (PeerPolicy::Members, Membership::Guest, "/metrics", true),
-            (PeerPolicy::Members, Membership::Guest, "/ottla.v1.Raft/Vote", false),
+            (
+                PeerPolicy::Members,
+                Membership::Guest,
+                "/ottla.v1.Raft/Vote",
+                false,
+            ),
             (PeerPolicy::Members, Membership::NoCertificate, "/metrics", false),
             (
                 PeerPolicy::Members,

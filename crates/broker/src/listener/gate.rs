@@ -11,7 +11,9 @@ use security::quota::Windows;
 use storage::descriptors::room_for_clients;
 use tokio::time::Instant;
 
-use metadata::configs::{BrokerConnectionLimits, ListenerConnectionLimits, NodeDefaults, address_connection_rate};
+use metadata::configs::{
+    BrokerConnectionLimits, ListenerConnectionLimits, NodeDefaults, address_connection_rate,
+};
 
 use crate::{config::ConnectionLimits, session::ImageStore};
 

@@ -124,7 +124,10 @@ pub async fn serve(listener: TcpListener, services: Services, gate: ConnectionGa
     drop(listener);
     connections.close();
     if timeout(DRAIN, connections.wait()).await.is_err() {
-        debug!(open = connections.len(), "connections were still open after the drain timeout");
+        debug!(
+            open = connections.len(),
+            "connections were still open after the drain timeout"
+        );
         port.cut.cancel();
         connections.wait().await;
     }

@@ -8,7 +8,9 @@ use protocol::{
     ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition,
     batch::{BatchHeader, TimestampType},
 };
-use replication::{Acks, PartitionAppendError, AppendTicket, DiskFullError, Origin, Partition, Permit, ProduceAppend};
+use replication::{
+    Acks, AppendTicket, DiskFullError, Origin, Partition, PartitionAppendError, Permit, ProduceAppend,
+};
 
 use crate::{
     context::BrokerContext,

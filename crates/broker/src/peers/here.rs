@@ -10,7 +10,7 @@ use super::{Appended, PartitionRead};
 use crate::{
     context::BrokerContext,
     partitions::{
-        append::{self, AppendOptions, AppendError},
+        append::{self, AppendError, AppendOptions},
         read::{self, Limits, ReadFrom, Wanted},
     },
 };

@@ -7,7 +7,7 @@ use metadata::ClusterImage;
 use protocol::{ErrorCode, PartitionIndex, TopicId, TopicName, TopicPartition};
 use replication::LogDirectory;
 use security::acl::Operation;
-use storage::{StrayLog, StrayReason, RemoveStrayError};
+use storage::{RemoveStrayError, StrayLog, StrayReason};
 use tokio::time::Instant;
 
 use super::Service;

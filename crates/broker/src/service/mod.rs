@@ -39,7 +39,7 @@ mod transaction_views;
 mod transactions;
 
 pub(crate) use access::{Allowed, Grant, Nodes, Service, View};
-pub(crate) use caller::{Caller, ClientConnection, QuotaViolationPolicy, INTERNAL_PORT, Identity};
+pub(crate) use caller::{Caller, ClientConnection, INTERNAL_PORT, Identity, QuotaViolationPolicy};
 use changes::not_allowed;
 pub(crate) use cluster::NoMetadataYet;
 pub(crate) use configs::NotDescribed;

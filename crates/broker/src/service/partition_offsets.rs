@@ -30,7 +30,11 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 impl Service {
     /// Answers each query, by its partition's leader.
-    pub(crate) async fn find_offsets(&self, queries: Vec<OffsetQuery>, reach: ForwardingPolicy) -> Vec<OffsetAnswer> {
+    pub(crate) async fn find_offsets(
+        &self,
+        queries: Vec<OffsetQuery>,
+        reach: ForwardingPolicy,
+    ) -> Vec<OffsetAnswer> {
         let view = self.view();
         let refused: Vec<Option<ErrorCode>> = queries
             .iter()
@@ -58,13 +62,18 @@ pub(crate) struct Leaders<'a>(pub(crate) &'a BrokerContext);
 
 impl Leaders<'_> {
     /// Answers each query, by its partition's leader.
-    pub(crate) async fn find_offsets(self, queries: Vec<OffsetQuery>, reach: ForwardingPolicy) -> Vec<OffsetAnswer> {
+    pub(crate) async fn find_offsets(
+        self,
+        queries: Vec<OffsetQuery>,
+        reach: ForwardingPolicy,
+    ) -> Vec<OffsetAnswer> {
         let deadline = Instant::now() + PATIENCE;
         let mut answers = vec![None; queries.len()];
         loop {
             self.ask_leaders(&queries, &mut answers, reach, deadline).await;
             let unsettled = |answer: &Option<OffsetAnswer>| answer.as_ref().is_none_or(asks_again);
-            if reach == ForwardingPolicy::Here || Instant::now() >= deadline || !answers.iter().any(unsettled) {
+            if reach == ForwardingPolicy::Here || Instant::now() >= deadline || !answers.iter().any(unsettled)
+            {
                 break;
             }
             tokio::time::sleep(PAUSE).await;

@@ -9,13 +9,13 @@ use bytes::Bytes;
 use coordinator::transaction::{Partitions, Producer, TransactionalId};
 use metadata::configs::verifies_partitions;
 use protocol::{ErrorCode, PartitionIndex, TopicName, batch::TransactionVersion};
-use replication::{Acks, AppendTicket, TransactionVerification, Permit};
+use replication::{Acks, AppendTicket, Permit, TransactionVerification};
 use security::acl::Operation;
 
 use super::access::Grant;
 use super::{Allowed, Service, TopicRef, View};
 use crate::coordinators::{JoinTransaction, join, transactions_served};
-use crate::partitions::append::{self, ValidatedBatch, AppendOptions, AppendError};
+use crate::partitions::append::{self, AppendError, AppendOptions, ValidatedBatch};
 
 /// The client id under which Kafka lets its tools write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -99,7 +99,12 @@ impl Service {
         produced: Vec<Produced<'_>>,
         options: ProduceOptions,
     ) -> Vec<Result<AppendTicket, AppendError>> {
-        let refuse = |error, why: &str| produced.iter().map(|_| Err(AppendError::new(error, why))).collect();
+        let refuse = |error, why: &str| {
+            produced
+                .iter()
+                .map(|_| Err(AppendError::new(error, why)))
+                .collect()
+        };
         let id = transaction.transactional_id.as_str();
         if let Err(error) = self.authorize_transactional_id(Operation::Write, id) {
             return refuse(error, "not authorized for the transactional id");
@@ -156,7 +161,9 @@ impl Service {
         let (permit, asked) = match judged.replica().join_transaction(id, epoch, version)? {
             TransactionVerification::Open => (Permit::Inside, None),
             TransactionVerification::Ask(_) if nobody_asks => (Permit::Unverified, None),
-            TransactionVerification::Ask(guard) => (Permit::Begin(guard), Some((topic.name.clone(), partition))),
+            TransactionVerification::Ask(guard) => {
+                (Permit::Begin(guard), Some((topic.name.clone(), partition)))
+            }
         };
         Ok(PendingTransactionalBatch {
             judged,
@@ -248,7 +255,9 @@ impl TransactionRejection {
 
 fn look_up<'a>(topic: &TopicRef, view: &'a View) -> Result<Allowed<'a>, AppendError> {
     view.topic(topic, Operation::Write).map_err(|error| match error {
-        ErrorCode::TopicAuthorizationFailed => AppendError::new(error, "not authorized to write to the topic"),
+        ErrorCode::TopicAuthorizationFailed => {
+            AppendError::new(error, "not authorized to write to the topic")
+        }
         error => AppendError::new(error, format!("{error}: this broker does not know the topic")),
     })
 }

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use metadata::configs::verifies_partitions;
 use protocol::batch::TransactionVersion;
 use protocol::{CONSUMER_OFFSETS, ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
-use replication::{PartitionAppendError, TransactionVerification, Permit};
+use replication::{PartitionAppendError, Permit, TransactionVerification};
 use security::acl::Operation;
 
 use super::access::Grant;

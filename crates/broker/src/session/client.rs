@@ -18,7 +18,7 @@ use tonic::Streaming;
 use tracing::{error, info, warn};
 
 use super::applier::{ReadyImage, apply_images};
-use super::conversation::{SessionProtocol, Memory, SessionEnd, SessionRefused, Step};
+use super::conversation::{Memory, SessionEnd, SessionProtocol, SessionRefused, Step};
 use super::lease::watch_lease;
 use super::size_news::ReportedSizes;
 use super::standing::SessionState;
@@ -237,7 +237,9 @@ impl Client {
                         SessionEnd::Refused(refused) => return Err(refused),
                         SessionEnd::VouchedFor => continue,
                         SessionEnd::Fenced => {
-                            warn!("the controller fenced this broker: resigning leaderships and registering again");
+                            warn!(
+                                "the controller fenced this broker: resigning leaderships and registering again"
+                            );
                             self.standing.resign();
                             String::from("fenced")
                         }

@@ -20,7 +20,7 @@ use crate::decisions::{self, check_levels, finalized_level};
 use crate::event_loop::CallError;
 use crate::identity::Peer;
 use crate::prober;
-use crate::raft::{VoterChangeError, QuorumChangeError, Voter};
+use crate::raft::{QuorumChangeError, Voter, VoterChangeError};
 
 /// The longest that a change waits for earlier ones and its own commit.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -96,7 +96,9 @@ pub fn register(
             ReplicaLocation::Unusable(kept_as) => (kept_as, false),
             ReplicaLocation::Unassigned => (filling.take_emptiest(), false),
             ReplicaLocation::Absent { kept_as, .. } if !change.can_do_without(id) => (kept_as, false),
-            ReplicaLocation::Absent { instead, .. } => (instead.unwrap_or_else(|| filling.take_emptiest()), true),
+            ReplicaLocation::Absent { instead, .. } => {
+                (instead.unwrap_or_else(|| filling.take_emptiest()), true)
+            }
         };
         let cache_gone =
             request.may_have_lost_data && flush_messages(view.image, change.topic(), &flush_defaults) != 1;

@@ -69,7 +69,7 @@ pub use reassignments::alter_reassignments;
 pub use recovered::recover_replicas;
 pub use replica_limits::{ReplicaLimits, TooManyReplicas};
 pub use scram::alter_scram_credentials;
-pub use session_tracker::{Now, ProbeResult, SessionAction, SessionId, SessionEnded, SessionTracker};
+pub use session_tracker::{Now, ProbeResult, SessionAction, SessionEnded, SessionId, SessionTracker};
 pub use stopping_voters::StoppingVoters;
 pub use topics::{MAX_PARTITIONS_PER_REQUEST, create_partitions, create_topics, delete_topics};
 

@@ -45,7 +45,7 @@ use self::leadership::{Leadership, claimed};
 use self::operation::CommitOutcome;
 pub(crate) use self::operation::{Call, CallError, CallResult, Operation};
 pub(crate) use self::session_messages::{
-    Applied, OpenSession, OpenedSession, SessionEnd, SessionEvent, OpenSessionError, SessionSignal,
+    Applied, OpenSession, OpenSessionError, OpenedSession, SessionEnd, SessionEvent, SessionSignal,
 };
 pub use self::view::{ActiveController, ActiveView};
 use self::waiting::CommitWaiter;
@@ -351,7 +351,9 @@ impl EventLoop {
         match (waiting, self.leadership.sessions()) {
             (CommitWaiter::Nobody, _) => {}
             (CommitWaiter::ResponseCallback(answer), _) => answer(CommitOutcome::Committed(offset)),
-            (CommitWaiter::Session(pending), Some(active)) => active.begin_session(*pending, offset, image, now),
+            (CommitWaiter::Session(pending), Some(active)) => {
+                active.begin_session(*pending, offset, image, now)
+            }
             (waiting @ CommitWaiter::Session(_), None) => waiting.fail(CommitOutcome::NotController),
         }
     }

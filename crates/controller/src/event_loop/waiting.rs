@@ -3,8 +3,8 @@
 use protocol::{BrokerEpoch, IncarnationId, Offset};
 use tokio::sync::{oneshot, watch};
 
-use super::operation::{ResponseCallback, CommitOutcome};
-use super::session_messages::{OpenedSession, SessionEnd, OpenSessionError, SessionSignal};
+use super::operation::{CommitOutcome, ResponseCallback};
+use super::session_messages::{OpenSessionError, OpenedSession, SessionEnd, SessionSignal};
 use crate::decisions::{Registered, SessionId};
 
 /// The party to notify when the outcome of a group of records is known.

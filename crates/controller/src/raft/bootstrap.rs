@@ -193,7 +193,9 @@ pub(crate) fn decide(
                 let reason = reason.clone();
                 return BootstrapDecision::Wait(WaitReason::Refused { voter, reason });
             }
-            VoterResponse::Greeted(_, None) => return BootstrapDecision::Wait(WaitReason::OlderRelease(voter)),
+            VoterResponse::Greeted(_, None) => {
+                return BootstrapDecision::Wait(WaitReason::OlderRelease(voter));
+            }
             VoterResponse::Greeted(theirs, Some(standing)) => {
                 let voters: BTreeSet<BrokerId> = standing.voters.keys().copied().collect();
                 if voters != *list {
@@ -283,7 +285,10 @@ pub(crate) enum MembershipCheck {
 }
 
 /// Whether a controller that has a log is still in the quorum, by what others answer.
-pub(crate) fn check_membership(own: &LocalQuorumStatus, answers: &BTreeMap<BrokerId, VoterResponse>) -> MembershipCheck {
+pub(crate) fn check_membership(
+    own: &LocalQuorumStatus,
+    answers: &BTreeMap<BrokerId, VoterResponse>,
+) -> MembershipCheck {
     let standings = answers.iter().filter_map(|(voter, answer)| match answer {
         VoterResponse::Greeted(_, Some(standing)) if standing.has_log => Some((*voter, standing)),
         _ => None,
@@ -407,7 +412,9 @@ mod tests {
     fn one_of_them_founds_once_all_are_there_and_blank() {
         let own = DirectoryId::random();
         let (second, third) = (blank(), blank());
-        let BootstrapDecision::Bootstrap(directories) = decision(101, own, &[(102, second.clone()), (103, third)]) else {
+        let BootstrapDecision::Bootstrap(directories) =
+            decision(101, own, &[(102, second.clone()), (103, third)])
+        else {
             panic!("all are blank");
         };
         assert_eq!(directories.keys().copied().collect::<BTreeSet<_>>(), list());
@@ -529,7 +536,10 @@ mod tests {
                 removed: false,
             };
             BTreeMap::from([
-                (IDS[1], VoterResponse::Greeted(DirectoryId::random(), Some(standing))),
+                (
+                    IDS[1],
+                    VoterResponse::Greeted(DirectoryId::random(), Some(standing)),
+                ),
                 (IDS[2], VoterResponse::Silent),
             ])
         };
@@ -551,14 +561,20 @@ mod tests {
             MembershipCheck::Unheard
         );
         for members in [told(&without, &[IDS[0]], 9), told(&[(IDS[0], None)], &[], 9)] {
-            assert_eq!(check_membership(&own(false, 7), &members), MembershipCheck::Member);
+            assert_eq!(
+                check_membership(&own(false, 7), &members),
+                MembershipCheck::Member
+            );
         }
 
         let mut also_removed = told(&[(IDS[0], None)], &[], 7);
         if let Some(VoterResponse::Greeted(_, Some(standing))) = also_removed.get_mut(&IDS[1]) {
             standing.removed = true;
         }
-        assert_eq!(check_membership(&own(true, 7), &also_removed), MembershipCheck::Unheard);
+        assert_eq!(
+            check_membership(&own(true, 7), &also_removed),
+            MembershipCheck::Unheard
+        );
 
         // A leader is left out by nothing but a recovery.
         let leader = LocalQuorumStatus {

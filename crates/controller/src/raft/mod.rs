@@ -9,13 +9,12 @@
 //! - [`recovery`]: continuing with one controller after a majority is permanently lost.
 //! - [`opening`], [`node`], [`proposal`], [`quorum_view`]: startup and shutdown, proposals, and the quorum's status.
 
+mod bootstrap;
 mod codec;
 mod committed_log;
 mod exhaustion;
-mod bootstrap;
 mod heartbeat;
 mod joining;
-mod voter_discovery;
 mod log_store;
 mod log_writer;
 mod network;
@@ -33,12 +32,12 @@ mod state_machine;
 mod storage_suite;
 mod types;
 pub mod voter_change;
+mod voter_discovery;
 mod voters;
 mod wire;
 
 pub(crate) use committed_log::CommittedLog;
 pub(crate) use joining::QuorumChangeError;
-pub(crate) use voter_discovery::VoterDiscovery;
 pub use node::RaftSettings;
 pub(crate) use node::{LogPosition, RaftNode, Role};
 pub(crate) use proposal::{Proposal, ProposalError};
@@ -48,3 +47,4 @@ pub(crate) use recovery::{NewLog, StoppedLog};
 pub use start_error::RaftStartError;
 pub(crate) use types::Voter;
 pub(crate) use voter_change::VoterChangeError;
+pub(crate) use voter_discovery::VoterDiscovery;

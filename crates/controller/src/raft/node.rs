@@ -13,7 +13,6 @@ use protocol::{BrokerId, LeaderEpoch, Offset};
 use tokio::sync::watch;
 
 use super::committed_log::CommittedLog;
-use super::voter_discovery::VoterDiscovery;
 use super::log_store::LogStore;
 use super::network::{MAX_MESSAGE, Network};
 use super::opening::{self, OpenedStorage};
@@ -21,6 +20,7 @@ use super::service::RaftService;
 use super::snapshot::SnapshotDirectory;
 use super::start_error::RaftStartError;
 use super::types::{Raft, TypeConfig};
+use super::voter_discovery::VoterDiscovery;
 use super::voters::Voters;
 use crate::identity::NodeIdentity;
 

@@ -185,7 +185,9 @@ pub(super) fn now_ms() -> i64 {
 }
 
 /// Opens log and snapshots and checks that together they are whole. Blocking.
-pub(super) fn open_files(directory: &Path) -> Result<(LogStore, StateMachine, BootstrapMode), RaftStartError> {
+pub(super) fn open_files(
+    directory: &Path,
+) -> Result<(LogStore, StateMachine, BootstrapMode), RaftStartError> {
     let started = Instant::now();
     let bootstrap_mode = BootstrapMode::load(directory.parent().unwrap_or(directory))
         .map_err(|error| RaftStartError::Storage(Box::new(error)))?;

@@ -18,7 +18,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use super::bootstrap::{
-    VoterResponse, BootstrapDecision, LocalQuorumStatus, QuorumStatus, MembershipCheck, WaitReason, decide, check_membership, learn,
+    BootstrapDecision, LocalQuorumStatus, MembershipCheck, QuorumStatus, VoterResponse, WaitReason,
+    check_membership, decide, learn,
 };
 use super::log_store::LogStore;
 use super::quorum_state::PinnedVoter;

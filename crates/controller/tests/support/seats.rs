@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
-use super::{TIMEOUT, SESSION_TIMEOUT, cluster_id, raft_settings};
+use super::{SESSION_TIMEOUT, TIMEOUT, cluster_id, raft_settings};
 
 /// A controller's disk and port.
 pub(crate) struct Seat {

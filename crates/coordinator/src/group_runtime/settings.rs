@@ -30,7 +30,12 @@ fn overrides(image: &ClusterImage) -> BTreeMap<GroupId, ConsumerOverrides> {
         ConfigResource::Topic(_) | ConfigResource::Broker(_) | ConfigResource::ClusterDefault => None,
     });
     groups
-        .map(|group| (GroupId::from(group.as_str()), GroupOverrides::set_for(image, group)))
+        .map(|group| {
+            (
+                GroupId::from(group.as_str()),
+                GroupOverrides::set_for(image, group),
+            )
+        })
         .map(|(group, set)| {
             let own = ConsumerOverrides {
                 session_timeout_ms: set.session_timeout_ms,

@@ -6,7 +6,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use protocol::batch::{BatchBuilder, KeyValue};
 use protocol::{ErrorCode, LeaderEpoch, Offset};
-use replication::{Acks, PartitionAppendError, AppendTicket, EndTransaction, Origin, Partition, ProduceAppend};
+use replication::{
+    Acks, AppendTicket, EndTransaction, Origin, Partition, PartitionAppendError, ProduceAppend,
+};
 
 use super::{CoordinatorRecord, Outcome, TransactionWriter};
 

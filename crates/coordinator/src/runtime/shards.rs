@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use metadata::ClusterImage;
 use parking_lot::RwLock;
 use protocol::{BrokerId, ErrorCode, Offset, PartitionIndex};
-use replication::{PartitionAppendError, EndTransaction};
+use replication::{EndTransaction, PartitionAppendError};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -101,7 +101,10 @@ impl<S: Shard> Shards<S> {
             Ok(Err(_)) => return Err(ErrorCode::NotLeaderOrFollower),
             Err(_) => return Err(ErrorCode::RequestTimedOut),
         };
-        ticket.committed(deadline).await.map_err(PartitionAppendError::code)?;
+        ticket
+            .committed(deadline)
+            .await
+            .map_err(PartitionAppendError::code)?;
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
-use replication::{Acks, PartitionAppendError, AppendTicket, EndTransaction, Partition, ProgressListener};
+use replication::{Acks, AppendTicket, EndTransaction, Partition, PartitionAppendError, ProgressListener};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};

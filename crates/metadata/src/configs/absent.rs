@@ -1,7 +1,7 @@
 //! Kafka keys that Ottla does not implement, such as those for ZooKeeper, KRaft's transport, some quota settings and
 //! tiered storage. A node that is given one starts and warns that the key has no effect.
 
-use super::{listener_keys, ignored_keys::ignored_def};
+use super::{ignored_keys::ignored_def, listener_keys};
 
 /// Node keys of Kafka 4.x, and 3.x keys removed in 4.0, that have no meaning in Ottla, sorted by name. The keys in
 /// [`IGNORED_CONFIGS`](super::IGNORED_CONFIGS) are not repeated here.
@@ -248,7 +248,7 @@ pub fn is_known_but_absent(key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::configs::{NODE_CONFIGS, IGNORED_CONFIGS};
+    use crate::configs::{IGNORED_CONFIGS, NODE_CONFIGS};
 
     #[test]
     fn no_key_is_in_two_tables() {

@@ -1,9 +1,9 @@
 //! A resource's effective configuration and the source of each value, as DescribeConfigs returns them.
 
 use super::{
-    GROUP_CONFIGS, NODE_CONFIGS, IGNORED_CONFIGS, TOPIC_CONFIGS,
+    GROUP_CONFIGS, IGNORED_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS,
     def::{ConfigDef, ConfigKind, Synonym, UpdateMode},
-    resolve::{ConfigSource, SourcedValue, NodeDefaults, node_values, resource_values, topic_values},
+    resolve::{ConfigSource, NodeDefaults, SourcedValue, node_values, resource_values, topic_values},
     topic_settings::default_min_insync_replicas,
 };
 use crate::{ClusterImage, ConfigResource};

@@ -119,7 +119,10 @@ mod tests {
             heartbeat_interval_ms: None,
         };
         assert_eq!(GroupOverrides::set_for(&image, "g"), expected);
-        assert_eq!(GroupOverrides::set_for(&image, "other"), GroupOverrides::default());
+        assert_eq!(
+            GroupOverrides::set_for(&image, "other"),
+            GroupOverrides::default()
+        );
     }
 
     #[test]

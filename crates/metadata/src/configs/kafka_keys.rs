@@ -1,7 +1,7 @@
 //! The tables, held against the list of Kafka's own keys in `kafka_keys.tsv`.
 
 use super::{
-    ConfigDef, ConfigKind, NODE_CONFIGS, IGNORED_CONFIGS, TOPIC_CONFIGS, is_known_but_absent, list_items,
+    ConfigDef, ConfigKind, IGNORED_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS, is_known_but_absent, list_items,
 };
 
 /// Kafka's keys whose default is another one here; `docs/coming-from-kafka.md` and the keys' own texts say why.

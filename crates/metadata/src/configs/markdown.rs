@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::{
-    GROUP_CONFIGS, KNOWN_BUT_ABSENT, NODE_CONFIGS, PREFIXES, IGNORED_CONFIGS, TOPIC_CONFIGS,
+    GROUP_CONFIGS, IGNORED_CONFIGS, KNOWN_BUT_ABSENT, NODE_CONFIGS, PREFIXES, TOPIC_CONFIGS,
     def::{ConfigDef, ConfigKind, UpdateMode, Valid},
 };
 
@@ -15,7 +15,9 @@ pub fn to_markdown() -> String {
         ("\n## Group configuration\n\n", GROUP_CONFIGS),
     ] {
         page.push_str(title);
-        page.push_str("| Key | Type | Default | Valid values | Node key that gives the default | Meaning |\n");
+        page.push_str(
+            "| Key | Type | Default | Valid values | Node key that gives the default | Meaning |\n",
+        );
         page.push_str("|---|---|---|---|---|---|\n");
         for def in table {
             let synonyms: Vec<_> = def.synonyms.iter().map(|s| format!("`{}`", s.key)).collect();

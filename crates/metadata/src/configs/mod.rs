@@ -20,6 +20,7 @@ mod disk_reserve;
 mod follower_cache;
 mod group_table;
 mod group_times;
+mod ignored_keys;
 mod internal_topics;
 #[cfg(test)]
 mod kafka_keys;
@@ -30,7 +31,6 @@ mod node_table;
 mod partition_verification;
 mod replication_rates;
 mod resolve;
-mod ignored_keys;
 mod topic_settings;
 mod topic_table;
 mod validate;
@@ -46,15 +46,15 @@ pub use disk_reserve::disk_reserve;
 pub use follower_cache::follower_cache_bytes;
 pub use group_table::GROUP_CONFIGS;
 pub use group_times::GroupOverrides;
+pub use ignored_keys::IGNORED_CONFIGS;
 pub use internal_topics::may_delete_internal_topics;
 pub use listener_keys::{key_of_variable, listener_prefix};
 pub use markdown::to_markdown;
 pub use move_rate::move_bytes_per_second;
 pub use node_table::{NODE_CONFIGS, node_default};
 pub use partition_verification::verifies_partitions;
-pub use replication_rates::{ThrottleSide, ReplicationRates, is_throttled};
+pub use replication_rates::{ReplicationRates, ThrottleSide, is_throttled};
 pub use resolve::{ConfigSource, NodeDefaults};
-pub use ignored_keys::IGNORED_CONFIGS;
 pub use topic_settings::{
     CleanupPolicy, TopicCompression, TopicSettings, flush_messages, min_insync_replicas,
     unclean_leader_election,

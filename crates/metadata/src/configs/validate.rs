@@ -6,9 +6,9 @@ use super::{
     connection_limits::CONNECTION_LIMITS,
     def::{ConfigDef, ConfigError, ConfigKind, UpdateMode, Valid, list_items},
     group_table::group_def,
+    ignored_keys::ignored_def,
     listener_keys,
     node_table::node_def,
-    ignored_keys::ignored_def,
     topic_table::topic_def,
 };
 

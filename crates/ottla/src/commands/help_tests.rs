@@ -7,14 +7,20 @@ use crate::Arguments;
 /// Checks the examples of every visible leaf command at or below `command`, which `path` invokes.
 fn check_examples(command: &clap::Command, path: &[&str]) {
     if command.has_subcommands() {
-        for subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
+        for subcommand in command
+            .get_subcommands()
+            .filter(|subcommand| !subcommand.is_hide_set())
+        {
             let mut path = path.to_vec();
             path.push(subcommand.get_name());
             check_examples(subcommand, &path);
         }
         return;
     }
-    let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let help = command
+        .get_after_help()
+        .map(ToString::to_string)
+        .unwrap_or_default();
     let examples: Vec<&str> = help.lines().filter(|line| line.starts_with("  ottla ")).collect();
     assert!(!examples.is_empty(), "the help of {path:?} has no example");
     for example in examples {
@@ -23,7 +29,10 @@ fn check_examples(command: &clap::Command, path: &[&str]) {
             .split_whitespace()
             .take_while(|word| !["<", ">"].contains(word))
             .collect();
-        assert!(words.starts_with(path), "{example:?} is not an example of {path:?}");
+        assert!(
+            words.starts_with(path),
+            "{example:?} is not an example of {path:?}"
+        );
         if let Err(error) = Arguments::try_parse_from(words) {
             panic!("{example:?} does not parse: {error}");
         }

@@ -26,7 +26,9 @@ use crate::printable::print_line;
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Format a node's log directories with the cluster id and node id. Run it once, before the first start.
-    #[command(after_help = "Example:\n  ottla format --cluster-id MkU3OEVBNTcwNTJENDM2Qg --config node.properties")]
+    #[command(
+        after_help = "Example:\n  ottla format --cluster-id MkU3OEVBNTcwNTJENDM2Qg --config node.properties"
+    )]
     Format(format::Format),
     /// Format the directories of all controllers of a new cluster, once.
     #[command(after_help = "Example:\n  ottla format-quorum 101=/data/101 102=/data/102 103=/data/103")]

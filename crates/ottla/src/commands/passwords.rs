@@ -38,7 +38,8 @@ fn ask(question: &str) -> anyhow::Result<Secret> {
     let before = tcgetattr(&terminal).context("cannot prompt for a password on this terminal")?;
     let mut silent = before.clone();
     silent.local_modes.remove(LocalModes::ECHO);
-    tcsetattr(&terminal, OptionalActions::Flush, &silent).context("cannot prompt for a password on this terminal")?;
+    tcsetattr(&terminal, OptionalActions::Flush, &silent)
+        .context("cannot prompt for a password on this terminal")?;
     let typed = line();
     tcsetattr(&terminal, OptionalActions::Now, &before).context("cannot turn terminal echo back on")?;
     eprint_line!("");

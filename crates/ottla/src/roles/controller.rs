@@ -6,7 +6,7 @@ use anyhow::Context;
 use broker::{
     config::ConnectionLimits,
     http::{self, Readiness},
-    listener::{self, PeerPolicy, ConnectionGate, Http2Windows, Services, Tls},
+    listener::{self, ConnectionGate, Http2Windows, PeerPolicy, Services, Tls},
 };
 use controller::{Controller, ControllerConfig, ControllerHandle, RaftSettings};
 use metadata::configs::{NodeDefaults, node_default};

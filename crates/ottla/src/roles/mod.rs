@@ -23,10 +23,7 @@ pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
         tracing::warn!(key, "this Kafka configuration key has no effect in Ottla");
     }
     for variable in &node.properties.strange_variables {
-        tracing::warn!(
-            variable,
-            "this environment variable matches no configuration key"
-        );
+        tracing::warn!(variable, "this environment variable matches no configuration key");
     }
     let descriptors = storage::descriptors::raise_limit();
     if let Some(warning) = storage::descriptors::low_limit_warning(descriptors, EXPECTED_PARTITIONS) {

@@ -27,9 +27,7 @@ fn wrong_advertised_addresses() {
     let next_steps = expect(
         &mut doctor(loopback(port)),
         &[
-            &format!(
-                "dns: Broker 4 advertises {NO_SUCH_HOST}:9092: {NO_SUCH_HOST} does not resolve here."
-            ),
+            &format!("dns: Broker 4 advertises {NO_SUCH_HOST}:9092: {NO_SUCH_HOST} does not resolve here."),
             &format!(
                 "advertised-address: Broker 2 advertises 127.0.0.1:{closed}, which is this machine: the \
                   connection is refused."

@@ -15,7 +15,7 @@ use futures::StreamExt as _;
 use metadata::{
     ClusterImage, ConfigResource, PartitionRegistration, Topic,
     configs::{
-        CleanerSettings, ThrottleSide, ReplicationRates, TopicSettings, disk_reserve, follower_cache_bytes,
+        CleanerSettings, ReplicationRates, ThrottleSide, TopicSettings, disk_reserve, follower_cache_bytes,
         is_throttled, min_insync_replicas, move_bytes_per_second,
     },
     delta::ImageDelta,

@@ -4,7 +4,7 @@ use protocol::{
     ProducerEpoch, ProducerId,
     batch::{EndMarker, TransactionVersion},
 };
-use storage::{TransactionVerification, OpenTransaction, Origin, ProducerEntry};
+use storage::{OpenTransaction, Origin, ProducerEntry, TransactionVerification};
 
 use super::{Acks, AppendTicket, Partition, ProduceAppend};
 use crate::{PartitionAppendError, RoleError};

@@ -157,7 +157,12 @@ impl Filter<'_> {
         Ok(filtered(BatchDecision::Rewritten))
     }
 
-    fn survey(&self, batch: &[u8], header: &BatchHeader, standing: BatchContext) -> Result<RecordSummary, FilterError> {
+    fn survey(
+        &self,
+        batch: &[u8],
+        header: &BatchHeader,
+        standing: BatchContext,
+    ) -> Result<RecordSummary, FilterError> {
         let mut survey = RecordSummary {
             read: 0,
             kept: 0,

@@ -9,7 +9,7 @@ use super::{Log, ReadOutcome, ReadRequest, SegmentList};
 use crate::{
     error::StorageError,
     format::AbortedEntry,
-    producers::{TransactionVerification, OpenTransaction, ProducerEntry, SequenceError},
+    producers::{OpenTransaction, ProducerEntry, SequenceError, TransactionVerification},
     segment::Segment,
 };
 

@@ -11,7 +11,8 @@ use std::{path::PathBuf, sync::Arc};
 use protocol::{DirectoryId, Offset, TopicPartition};
 
 use super::{
-    HostedLog, LogManager, Offline, Replicas, aside::StrayReason, delete::Disposal, directory::PartitionOffsets,
+    HostedLog, LogManager, Offline, Replicas, aside::StrayReason, delete::Disposal,
+    directory::PartitionOffsets,
 };
 use crate::{checkpoint::PartitionName, error::StorageError, log::Log, log_config::LogConfig};
 
@@ -167,9 +168,11 @@ impl LogManager {
         // An offline directory may come back with another copy.
         self.home_for(home)?;
         let dirs = listed(&claims);
-        let is_meant =
-            |claim: &ReplicaCopy| claim.name() == name && Some(self.directories[claim.directory()].id()) == home;
-        let (mut meant, mut others): (Vec<ReplicaCopy>, Vec<ReplicaCopy>) = claims.into_iter().partition(is_meant);
+        let is_meant = |claim: &ReplicaCopy| {
+            claim.name() == name && Some(self.directories[claim.directory()].id()) == home
+        };
+        let (mut meant, mut others): (Vec<ReplicaCopy>, Vec<ReplicaCopy>) =
+            claims.into_iter().partition(is_meant);
         if meant.is_empty() {
             // If the operator has left only one copy, use it.
             let is_here = |claim: &ReplicaCopy| {

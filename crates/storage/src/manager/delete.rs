@@ -119,7 +119,9 @@ impl LogManager {
         }
         if let Disposal::Aside(reason) = fate {
             let (offsets, end) = match claim {
-                ReplicaCopy::Open(HostedLog { log, .. }) => (offsets_of(partition, log), Some(log.log_end_offset())),
+                ReplicaCopy::Open(HostedLog { log, .. }) => {
+                    (offsets_of(partition, log), Some(log.log_end_offset()))
+                }
                 ReplicaCopy::Closed(_) => (home.offline_offsets(name), None),
             };
             note_reason(&claim.dir(), name, reason, offsets, end);

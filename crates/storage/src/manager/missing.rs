@@ -73,7 +73,9 @@ impl LogManager {
                     continue;
                 }
                 let missed = self.missed(directory, &name);
-                self.replicas.write().claim(partition, ReplicaCopy::Closed(missed));
+                self.replicas
+                    .write()
+                    .claim(partition, ReplicaCopy::Closed(missed));
             }
         }
     }

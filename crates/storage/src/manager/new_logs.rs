@@ -155,7 +155,11 @@ impl LogManager {
     }
 
     /// Frees the partition's name, and makes an empty directory that is to get it.
-    fn begin_directory(&self, directory: usize, name: &PartitionName) -> Result<TemporaryLogDir, StorageError> {
+    fn begin_directory(
+        &self,
+        directory: usize,
+        name: &PartitionName,
+    ) -> Result<TemporaryLogDir, StorageError> {
         let home = &self.directories[directory];
         if home.is_given_up(name) {
             self.checkpoint_directory(directory)?;

@@ -103,7 +103,9 @@ pub enum TransactionError {
         found: CoordinatorEpoch,
     },
     /// On the wire: `NOT_LEADER_OR_FOLLOWER`: the batch may be sent again.
-    #[error("the coordinator was asked in leader epoch {taken_in}, but the current leader epoch is {leader_epoch}")]
+    #[error(
+        "the coordinator was asked in leader epoch {taken_in}, but the current leader epoch is {leader_epoch}"
+    )]
     LedAnew {
         /// The guard's leader epoch.
         taken_in: LeaderEpoch,

@@ -10,8 +10,8 @@ use std::time::Duration;
 use metadata::{ClusterImage, PartitionRegistration};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionEpoch};
 use replication::{
-    Assignment, CompactionProgress, EpochLookup, EventContext, FetchVerdict, FollowerFetch, LogView, Now,
-    PartitionState, LogPosition,
+    Assignment, CompactionProgress, EpochLookup, EventContext, FetchVerdict, FollowerFetch, LogPosition,
+    LogView, Now, PartitionState,
 };
 use storage::format::AbortedEntry;
 use storage::producers::ProducerState;

@@ -18,13 +18,13 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::batch::TransactionVersion;
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use replication::EndTransaction;
-use storage::producers::{TransactionVerification, Origin, Permit};
+use storage::producers::{Origin, Permit, TransactionVerification};
 
 use super::Fault;
 use super::client::{Answer, Place};
 use super::host::{Host, Leaving, mark, replay};
 use super::log::{Content, Log, Writer};
-use super::pending::{PendingMarkers, Place as Named, Sending, LeaderLocation};
+use super::pending::{LeaderLocation, PendingMarkers, Place as Named, Sending};
 use super::topics::Topics;
 use super::world::{Event, Sender, World};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::Stream;
 use futures::stream::FuturesUnordered;
 use protocol::{CONSUMER_OFFSETS, ErrorCode, TopicPartition};
-use replication::{PartitionAppendError, EndTransaction};
+use replication::{EndTransaction, PartitionAppendError};
 use tokio::time::Instant;
 
 use crate::context::BrokerContext;

@@ -16,7 +16,7 @@ use protocol::{BrokerId, CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerId
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::pending::{MetadataCheck, PendingMarkers, Place, Sending, LeaderLocation};
+use super::pending::{LeaderLocation, MetadataCheck, PendingMarkers, Place, Sending};
 
 const PLACES: i32 = 4;
 

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::end_all_here;
-use super::pending::{MetadataCheck, PendingMarkers, Sending, LeaderLocation};
+use super::pending::{LeaderLocation, MetadataCheck, PendingMarkers, Sending};
 use crate::context::BrokerContext;
 use crate::coordinators::transactions::MarkerOrders;
 

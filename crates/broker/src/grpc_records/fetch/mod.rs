@@ -154,7 +154,10 @@ pub(super) async fn find(
         return Ok(Vec::new());
     }
     loop {
-        let answers = timeout_at(deadline, service.find_offsets(queries.clone(), ForwardingPolicy::Cluster));
+        let answers = timeout_at(
+            deadline,
+            service.find_offsets(queries.clone(), ForwardingPolicy::Cluster),
+        );
         let Ok(answers) = answers.await else {
             let why = "the partitions' leaders did not say in time where they begin and end";
             return Err(status::refused(ErrorCode::RequestTimedOut, why));

@@ -21,7 +21,7 @@ use tonic::{Code, Status, Streaming};
 
 use super::Console;
 use super::failure::Failure;
-use super::json::{Method, JsonTranscoder};
+use super::json::{JsonTranscoder, Method};
 use super::rights::Granted;
 use crate::service::MissingRight;
 
@@ -99,7 +99,8 @@ pub(super) async fn call(
     let known = SERVICES.contains(&service.as_str());
     let method = known.then(|| Method::find(&service, &name)).flatten();
     let method = method.ok_or_else(|| {
-        let why = format!("there is no method {service}/{name}: see proto/ottla/v1 for the available methods");
+        let why =
+            format!("there is no method {service}/{name}: see proto/ottla/v1 for the available methods");
         Failure::new(Code::NotFound, why)
     })?;
     let granted = console.rights.of(address.ip(), request.headers());
@@ -230,7 +231,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
     use tower::ServiceExt;
 
-    use super::super::{About, ConsoleAccess, ConsoleRights, AuthorizationMode, Login, Names};
+    use super::super::{About, AuthorizationMode, ConsoleAccess, ConsoleRights, Login, Names};
     use super::*;
     use crate::identity::NodeIdentity;
 

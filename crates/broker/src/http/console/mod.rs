@@ -23,8 +23,8 @@ use tonic::service::Routes;
 pub(crate) use call::JsonCalls;
 pub(crate) use door::{Names, is_own_origin, split_authority};
 pub(crate) use failure::Failure;
+pub(crate) use rights::{AuthorizationMode, ConsoleRights};
 pub use rights::{ConsoleAccess, ConsoleSettings};
-pub(crate) use rights::{ConsoleRights, AuthorizationMode};
 pub(crate) use session::{About, Login};
 
 /// What the console of one listener is made of.

@@ -105,11 +105,35 @@ mod tests {
         };
         let (full, read) = (ConsoleAccess::Full, ConsoleAccess::Read);
         for (access, judged, address, headers, expected) in [
-            (full, AuthorizationMode::ByNobody, "127.0.0.1", &none, Granted::Full),
+            (
+                full,
+                AuthorizationMode::ByNobody,
+                "127.0.0.1",
+                &none,
+                Granted::Full,
+            ),
             (full, AuthorizationMode::ByNobody, "::1", &none, Granted::Full),
-            (full, AuthorizationMode::ByNobody, "::ffff:127.0.0.1", &none, Granted::Full),
-            (full, AuthorizationMode::ByNobody, "127.0.0.1", &proxied, Granted::Read),
-            (full, AuthorizationMode::ByNobody, "10.0.0.7", &none, Granted::Read),
+            (
+                full,
+                AuthorizationMode::ByNobody,
+                "::ffff:127.0.0.1",
+                &none,
+                Granted::Full,
+            ),
+            (
+                full,
+                AuthorizationMode::ByNobody,
+                "127.0.0.1",
+                &proxied,
+                Granted::Read,
+            ),
+            (
+                full,
+                AuthorizationMode::ByNobody,
+                "10.0.0.7",
+                &none,
+                Granted::Read,
+            ),
             (full, AuthorizationMode::ByAcls, "10.0.0.7", &none, Granted::Full),
             (read, AuthorizationMode::ByAcls, "127.0.0.1", &none, Granted::Read),
         ] {

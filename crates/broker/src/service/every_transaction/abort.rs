@@ -34,7 +34,9 @@ impl EveryTransaction<'_> {
     ) -> AbortTransactionResponse {
         let aborted = match request.transaction {
             Some(Transaction::TransactionalId(id)) => self.abort_coordinated(&id, reach).await,
-            Some(Transaction::Hanging(place)) if reach == ForwardingPolicy::Here => self.end_here(&place).await,
+            Some(Transaction::Hanging(place)) if reach == ForwardingPolicy::Here => {
+                self.end_here(&place).await
+            }
             Some(Transaction::Hanging(place)) => self.abort_hanging(place).await,
             None => Err(kafka_error(
                 ErrorCode::InvalidRequest,
@@ -59,7 +61,11 @@ impl EveryTransaction<'_> {
                 Err(error) => Err(error),
             };
             match aborted {
-                Err(error) if reach == ForwardingPolicy::Cluster && asks_again(&error) && Instant::now() < deadline => {
+                Err(error)
+                    if reach == ForwardingPolicy::Cluster
+                        && asks_again(&error)
+                        && Instant::now() < deadline =>
+                {
                     sleep(PAUSE).await;
                 }
                 aborted => return aborted,

@@ -15,11 +15,19 @@ use crate::service::ForwardingPolicy;
 
 impl EveryTransaction<'_> {
     /// Has the id's coordinator answer; with [`ForwardingPolicy::Here`] this broker is it, or nobody answers.
-    pub(crate) async fn describe(self, transactional_id: &str, reach: ForwardingPolicy) -> DescribeTransactionResponse {
+    pub(crate) async fn describe(
+        self,
+        transactional_id: &str,
+        reach: ForwardingPolicy,
+    ) -> DescribeTransactionResponse {
         let deadline = Instant::now() + PATIENCE;
         loop {
             match self.describe_once(transactional_id, reach).await {
-                Err(error) if reach == ForwardingPolicy::Cluster && asks_again(&error) && Instant::now() < deadline => {
+                Err(error)
+                    if reach == ForwardingPolicy::Cluster
+                        && asks_again(&error)
+                        && Instant::now() < deadline =>
+                {
                     sleep(PAUSE).await;
                 }
                 Err(error) => {

@@ -172,7 +172,9 @@ impl EveryTransaction<'_> {
             states: Vec::new(),
             producer_ids,
         };
-        let listed = self.list(request, ForwardingPolicy::Cluster, Confirmation::Controller).await;
+        let listed = self
+            .list(request, ForwardingPolicy::Cluster, Confirmation::Controller)
+            .await;
         let listed = listed.map_err(|status| vec![status.message().to_owned()])?;
         if !listed.unavailable.is_empty() {
             return Err(listed.unavailable);

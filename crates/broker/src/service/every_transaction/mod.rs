@@ -52,7 +52,11 @@ impl Service {
     }
 
     /// One transactional id, from its coordinator.
-    pub(crate) async fn find_transaction(&self, id: &str, reach: ForwardingPolicy) -> DescribeTransactionResponse {
+    pub(crate) async fn find_transaction(
+        &self,
+        id: &str,
+        reach: ForwardingPolicy,
+    ) -> DescribeTransactionResponse {
         match self.authorize_transactional_id(Operation::Describe, id) {
             Ok(grant) => {
                 let mut described = EveryTransaction(self.broker(grant)).describe(id, reach).await;

@@ -23,7 +23,7 @@ use super::administration::{Effect, GroupAdminResponse as _, GroupCall, lost_its
 use super::describe::CommittedOffsets;
 use super::group_error;
 use crate::peers::kafka_error;
-use crate::service::{Grant, ForwardingPolicy, Service};
+use crate::service::{ForwardingPolicy, Grant, Service};
 
 /// Sets what a group has committed, or says what it would set.
 pub(super) struct Reset(pub(super) ResetGroupOffsetsRequest);
@@ -174,7 +174,10 @@ impl Service {
                 .collect()
         };
         let (earliest, latest, at_time) = tokio::join!(
-            self.find_offsets(queries(At::Earliest(EarliestOffset {})), ForwardingPolicy::Cluster),
+            self.find_offsets(
+                queries(At::Earliest(EarliestOffset {})),
+                ForwardingPolicy::Cluster
+            ),
             self.find_offsets(queries(At::Latest(LatestOffset {})), ForwardingPolicy::Cluster),
             async {
                 match time {

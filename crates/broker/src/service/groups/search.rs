@@ -56,7 +56,8 @@ impl Service {
                 Ok(coordinator) => attempts.ask(coordinator).await,
                 Err(error) => A::not_found(error),
             };
-            let last = search.reach == ForwardingPolicy::Here || Instant::now() + search.pause >= search.until;
+            let last =
+                search.reach == ForwardingPolicy::Here || Instant::now() + search.pause >= search.until;
             let judged = attempts.judge(answer, last);
             debug_assert!(judged.is_some() || !last, "the last attempt is answered");
             if let Some(answer) = judged {

@@ -108,7 +108,9 @@ fn best(
     let busy = || live().filter(|&id| !round.has_capacity(id)).filter_map(fit);
     match ranked.min() {
         // A tight disk must not get replicas just because the roomy ones are busy.
-        Some((DiskFit::Tight, ..)) if busy().any(|fit| fit == DiskFit::Ample) => Some(Err(NoDestination::Busy)),
+        Some((DiskFit::Tight, ..)) if busy().any(|fit| fit == DiskFit::Ample) => {
+            Some(Err(NoDestination::Busy))
+        }
         Some((.., id)) => Some(Ok(id)),
         None => busy().next().map(|_| Err(NoDestination::Busy)),
     }

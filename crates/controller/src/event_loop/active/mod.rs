@@ -17,10 +17,10 @@ use metadata::{ClusterImage, configs::NodeDefaults};
 use protocol::grpc::v1::{ControllerAddress, MetadataRecord};
 use protocol::{BrokerId, ClaimId, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, LineageId, Offset};
 
-use super::batch::{RecordGroup, PackedEntry};
-use super::operation::{Decided, Operation, CommitOutcome};
+use super::batch::{PackedEntry, RecordGroup};
+use super::operation::{CommitOutcome, Decided, Operation};
 use super::session_messages::{Applied, OpenSession, SessionEnd};
-use super::waiting::{SessionLink, CommitWaiter};
+use super::waiting::{CommitWaiter, SessionLink};
 use crate::decisions::{
     self, Balance, Balancer, BrokerError, ClusterClock, DiskUsage, Now, Outcome, ReplicaLimits,
     SessionAction, SessionId, SessionTracker, View,

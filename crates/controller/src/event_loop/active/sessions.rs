@@ -11,8 +11,10 @@ use tokio::sync::watch;
 
 use super::{Active, Effect};
 use crate::decisions::{self, Now, Outcome, ProbeResult, Registered, SessionId};
-use crate::event_loop::session_messages::{OpenSession, OpenedSession, SessionEnd, OpenSessionError, SessionSignal};
-use crate::event_loop::waiting::{SessionLink, PendingSession, CommitWaiter};
+use crate::event_loop::session_messages::{
+    OpenSession, OpenSessionError, OpenedSession, SessionEnd, SessionSignal,
+};
+use crate::event_loop::waiting::{CommitWaiter, PendingSession, SessionLink};
 
 impl Active {
     /// A broker asks for a session. `committed` is the committed image, `next_offset` at most the offset
@@ -271,7 +273,12 @@ impl Active {
     }
 
     /// What a broker is told of itself. The time is told in answer to heartbeats alone: elsewhere it would be old.
-    pub(super) fn state_of(&self, broker: BrokerId, link: &SessionLink, committed: &ClusterImage) -> BrokerState {
+    pub(super) fn state_of(
+        &self,
+        broker: BrokerId,
+        link: &SessionLink,
+        committed: &ClusterImage,
+    ) -> BrokerState {
         let registered = committed
             .brokers
             .get(&broker)

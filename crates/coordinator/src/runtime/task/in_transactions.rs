@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use protocol::{Offset, ProducerId};
-use replication::{PartitionAppendError, AppendTicket, EndTransaction};
+use replication::{AppendTicket, EndTransaction, PartitionAppendError};
 use tokio::sync::oneshot;
 
 use super::{Job, ROUND_BYTES, ServingShard, journal, pop_if, reject};

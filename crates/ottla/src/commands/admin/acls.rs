@@ -65,7 +65,9 @@ enum Action {
         who: Filter,
     },
     /// Show whether a principal may perform an operation, and which ACL decides it.
-    #[command(after_help = "Example:\n  ottla acls explain --principal User:alice --operation write --topic orders")]
+    #[command(
+        after_help = "Example:\n  ottla acls explain --principal User:alice --operation write --topic orders"
+    )]
     Explain {
         /// The principal, such as User:alice.
         #[arg(long)]

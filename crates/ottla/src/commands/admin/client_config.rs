@@ -75,8 +75,9 @@ fn tls(properties: &HashMap<String, String>) -> anyhow::Result<Dialer> {
     let file = |key: &str| properties.get(key).map(Into::into);
     let trust = file("ssl.truststore.location").map(TrustStore::File);
     let trust = trust.or_else(|| secret("ssl.truststore.certificates").map(TrustStore::Inline));
-    let trust = trust
-        .context("no trusted CA is configured: set ssl.truststore.location to a PEM file with the CA's certificate")?;
+    let trust = trust.context(
+        "no trusted CA is configured: set ssl.truststore.location to a PEM file with the CA's certificate",
+    )?;
     let keys = match (
         secret("ssl.keystore.key"),
         secret("ssl.keystore.certificate.chain"),

@@ -108,7 +108,12 @@ impl Quorum {
 
 /// Adds the new voter first, so that the voter count never drops. If both have the same node id, the old one is removed
 /// first, because a node id can have only one directory at a time.
-async fn replace(client: &mut Admin, node: i32, address: &str, catch_up: &CatchUpTimeout) -> anyhow::Result<()> {
+async fn replace(
+    client: &mut Admin,
+    node: i32,
+    address: &str,
+    catch_up: &CatchUpTimeout,
+) -> anyhow::Result<()> {
     let mut added = add(client, address, catch_up).await?;
     let is_taken = |added: &AddControllerResponse| {
         let code = added.error.as_ref().map(|error| error.code);
@@ -124,9 +129,7 @@ async fn replace(client: &mut Admin, node: i32, address: &str, catch_up: &CatchU
     }
     check(added.error.as_ref())?;
     if !same_node && added.node_id == Some(node) {
-        bail!(
-            "controller {node} at {address} is already in the quorum: give the address of its replacement"
-        );
+        bail!("controller {node} at {address} is already in the quorum: give the address of its replacement");
     }
     tell_added(&added);
     if same_node {

@@ -53,7 +53,9 @@ enum Action {
         open_for: Option<i64>,
     },
     /// Abort the open transaction of a transactional id, or a hanging transaction in one partition.
-    #[command(after_help = "Example:\n  ottla transactions abort --topic orders --partition 0 --start-offset 4200")]
+    #[command(
+        after_help = "Example:\n  ottla transactions abort --topic orders --partition 0 --start-offset 4200"
+    )]
     Abort(Abort),
 }
 

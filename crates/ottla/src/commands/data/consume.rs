@@ -209,7 +209,11 @@ impl Consume {
     }
 
     /// Prints records until the limit is reached or `stop` is cancelled, then commits their offsets.
-    fn print(&self, consumer: &BaseConsumer<PrintingContext>, stop: &CancellationToken) -> anyhow::Result<()> {
+    fn print(
+        &self,
+        consumer: &BaseConsumer<PrintingContext>,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<()> {
         let printing = consumer.context();
         let mut complaints = ErrorRateLimiter::default();
         let mut committed = Instant::now();

@@ -27,7 +27,10 @@ pub(super) fn watch(counts: Arc<Counts>, target: Target, topic: String, partitio
         }
         // A user who is not authorized to query the reason still gets the warning.
         let full = full_disks_of_leaders(&target, &topic, partition).unwrap_or_default();
-        let silence = format!("nothing was acknowledged for {} s; retrying", STALL_THRESHOLD.as_secs());
+        let silence = format!(
+            "nothing was acknowledged for {} s; retrying",
+            STALL_THRESHOLD.as_secs()
+        );
         let told: Vec<String> = [silence].into_iter().chain(full).collect();
         eprint_line!("ottla: {}", told.join("; "));
     });

@@ -17,7 +17,7 @@ use super::{CompactError, Compacted, CompactionResources, output::Output, unread
 use crate::{
     compaction::{
         Dirtiness,
-        filter::{BatchDecision, Filter, FilterError, Filtered, BatchContext, marker_of, walk},
+        filter::{BatchContext, BatchDecision, Filter, FilterError, Filtered, marker_of, walk},
         offset_map::{OffsetMap, OffsetMapBuilder},
         plan::{self, SegmentFacts},
         removal::{PendingRemoval, RemovalBounds},

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::ClusterImage;
 use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
 use protocol::{BrokerId, CoordinatorEpoch, ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch};
-use replication::{TransactionVerification, Partition, Permit};
+use replication::{Partition, Permit, TransactionVerification};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;

@@ -53,7 +53,9 @@ enum Action {
         groups: Vec<String>,
     },
     /// Reset a group's committed offsets. Without --execute, this is a dry run.
-    #[command(after_help = "Example:\n  ottla groups reset-offsets billing --topic orders --to-earliest --execute")]
+    #[command(
+        after_help = "Example:\n  ottla groups reset-offsets billing --topic orders --to-earliest --execute"
+    )]
     ResetOffsets(reset::ResetOffsets),
     /// Delete empty groups and their committed offsets.
     #[command(after_help = "Example:\n  ottla groups delete billing")]

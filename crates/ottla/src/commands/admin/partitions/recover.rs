@@ -206,9 +206,9 @@ fn found(told: &Result<Vec<ReplicaSize>, String>, topic: &str, partition: i32) -
             start,
             end,
         },
-        Some(None) => {
-            ReplicaState::Silent("it runs an older release that does not report its log end offset".to_owned())
-        }
+        Some(None) => ReplicaState::Silent(
+            "it runs an older release that does not report its log end offset".to_owned(),
+        ),
         None => ReplicaState::Nothing,
     }
 }
@@ -418,7 +418,10 @@ mod tests {
             "{older}"
         );
         let case = case(vec![
-            (1, ReplicaState::Silent("broker 1 does not answer: refused".to_owned())),
+            (
+                1,
+                ReplicaState::Silent("broker 1 does not answer: refused".to_owned()),
+            ),
             (2, log(3, 42)),
         ]);
         let told = case.tell();

@@ -180,10 +180,7 @@ fn old_data_stays_and_is_called_old() {
     );
     known.disconnected = Some("refused".to_owned());
     let lines = screen(&known, "gt");
-    assert_eq!(
-        lines[1],
-        "No broker responds; retrying. The data below is stale."
-    );
+    assert_eq!(lines[1], "No broker responds; retrying. The data below is stale.");
     assert!(lines[4].starts_with("orders"));
 }
 

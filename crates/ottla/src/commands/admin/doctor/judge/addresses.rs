@@ -59,11 +59,9 @@ fn address(seen: &Observation, contact: &Contact, source: Source, report: &mut R
     let found = match &contact.outcome {
         Outcome::Unreachable(failure) => Some(unreachable(failure, address, source, seen.security)),
         Outcome::Failed(CallError::Unauthenticated) => Some(login(seen.security)),
-        Outcome::Failed(CallError::Mechanism(reason)) => Some(fault(
-            Check::Login,
-            reason,
-            "Correct the --command-config file.",
-        )),
+        Outcome::Failed(CallError::Mechanism(reason)) => {
+            Some(fault(Check::Login, reason, "Correct the --command-config file."))
+        }
         Outcome::Failed(error) => return report.skip(format!("the listener at {address}"), error),
         Outcome::Answered(listener, _) => {
             wrong_broker(seen, contact, source).or_else(|| wrong_security(listener, seen.security))

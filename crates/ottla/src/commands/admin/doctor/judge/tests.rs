@@ -110,8 +110,7 @@ fn advertised(cluster: &mut Cluster, id: i32) -> &mut Contact {
 #[test]
 fn an_open_internal_port_beside_an_authorizer_is_reported() {
     let found = problems(|cluster| diagnosis(cluster, 2).internal_port_bypasses_acls = true);
-    let expected =
-        "The internal listener of broker 2 requires no certificate. Anyone who can connect to it can bypass the ACLs.";
+    let expected = "The internal listener of broker 2 requires no certificate. Anyone who can connect to it can bypass the ACLs.";
     assert_eq!(found, [expected]);
 }
 

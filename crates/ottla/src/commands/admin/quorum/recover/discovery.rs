@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker::config::{ConnectionLimits, HostPort};
 use broker::http::{self, Readiness};
-use broker::listener::{self, PeerPolicy, ConnectionGate, Http2Windows, Services, Tls};
+use broker::listener::{self, ConnectionGate, Http2Windows, PeerPolicy, Services, Tls};
 use protocol::BrokerId;
 use protocol::grpc::v1::node_server::{Node, NodeServer};
 use protocol::grpc::v1::{NodeProcess, ProbeReply, ProbeRequest};
