@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use protocol::Offset;
 use protocol::batch::Batches;
-use replication::{FetchRead, Isolation, Partition, ReadRefused};
+use replication::{FetchRead, Isolation, Partition, PartitionReadError};
 use storage::AbortedTransaction;
 
 /// The sizes of the reads of one search. The first is small because its first batch usually has a record.
@@ -13,7 +13,7 @@ const READ_BYTES: [usize; 5] = [1 << 10, 64 << 10, 1 << 20, 1 << 20, 1 << 20];
 
 /// The first offset at or after `from` with a record that is not a marker, aborted or deleted; the high watermark if
 /// there is none. If the search reaches its limit, the result is the offset at which it stopped.
-pub(super) async fn first_record(leader: &Partition, from: Offset) -> Result<Offset, ReadRefused> {
+pub(super) async fn first_record(leader: &Partition, from: Offset) -> Result<Offset, PartitionReadError> {
     let mut next = from.max(leader.earliest(None)?.0);
     let (end, _) = leader.latest(None, Isolation::ReadUncommitted)?;
     let (stable, _) = leader.latest(None, Isolation::ReadCommitted)?;
