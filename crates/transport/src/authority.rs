@@ -12,23 +12,23 @@ use security::Secret;
 
 use crate::certificate::NODE_URI;
 
-/// By how much other machines' clocks may be behind when they first see a certificate.
+/// How far certificates are backdated, to tolerate clocks that lag on other machines.
 const CLOCK_SKEW: Duration = Duration::from_secs(3600);
 
-/// Whoever has its key can make a member of the cluster.
+/// A certificate authority. Anyone with its private key can issue a certificate for a cluster member.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     certificate: String,
 }
 
-/// What a certificate is to say.
+/// The identity to put in a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
-    /// The common name; may be empty where there are others.
+    /// The common name. May be empty if there are alternative names.
     pub name: String,
-    /// DNS names and addresses at which others find it.
+    /// The DNS names and IP addresses at which the holder is reached.
     pub hosts: Vec<String>,
-    /// The node that it is; none for a client.
+    /// The node id, or `None` for a client.
     pub node: Option<BrokerId>,
 }
 
@@ -47,7 +47,7 @@ pub enum AuthorityError {
     /// The CA's own certificate or key cannot be used.
     #[error("the CA cannot be used: {0}")]
     Authority(#[source] rcgen::Error),
-    /// A name cannot stand in a certificate.
+    /// A name is not valid in a certificate.
     #[error("{name:?} cannot stand in a certificate: {source}")]
     Name {
         /// The name.
@@ -68,7 +68,7 @@ impl fmt::Debug for Authority {
 }
 
 impl Authority {
-    /// Makes a new one.
+    /// Creates a new CA.
     pub fn create(name: &str, valid: Duration) -> Result<Self, AuthorityError> {
         let mut params = params(name, valid);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -81,7 +81,7 @@ impl Authority {
         })
     }
 
-    /// Takes one that was made before.
+    /// Loads an existing CA from its certificate and key.
     pub fn from_pem(certificate: &str, key: &Secret) -> Result<Self, AuthorityError> {
         let key = KeyPair::from_pem(key.expose()).map_err(AuthorityError::Authority)?;
         let issuer = Issuer::from_ca_cert_pem(certificate, key).map_err(AuthorityError::Authority)?;
@@ -91,17 +91,17 @@ impl Authority {
         })
     }
 
-    /// Its certificate, which everybody may have.
+    /// The CA's public certificate.
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
 
-    /// Its private key, for a safe place.
+    /// The CA's private key, which must be kept secret.
     pub fn key(&self) -> Secret {
         Secret::new(self.issuer.key().serialize_pem())
     }
 
-    /// Makes a certificate that serves at both ends of a connection.
+    /// Issues a certificate for both server and client authentication.
     pub fn issue(&self, holder: &Holder, valid: Duration) -> Result<Issued, AuthorityError> {
         let mut params = params(&holder.name, valid);
         for host in &holder.hosts {

@@ -1,4 +1,4 @@
-//! Who calls a node's internal port, as the connection proves it; and whether what the caller says of itself fits.
+//! The authenticated identity of a caller on the internal port, and validation of the node id that it claims.
 
 use std::future::Future;
 
@@ -7,37 +7,36 @@ use tonic::Status;
 
 use crate::Certificate;
 
-/// How far a peer has proved to belong to the cluster. It counts on internal ports alone: there the CA is the
-/// cluster's own.
+/// The cluster membership that a peer has proved. Meaningful only on internal ports, which trust the cluster's own CA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Membership {
-    /// Not at all: the connection has no TLS.
+    /// Unauthenticated: the connection has no TLS.
     Plain,
-    /// Not at all: it has TLS, and the peer showed no certificate.
+    /// Unauthenticated: the connection has TLS, but the peer presented no certificate.
     NoCertificate,
-    /// It has a certificate that is no node's: a program that watches the cluster, say.
+    /// The peer has a certificate without a node id, for example a monitoring tool.
     Guest,
     /// It has the certificate of this node.
     Node(BrokerId),
 }
 
-/// A caller that says that it is another node than its certificate does.
+/// The caller claims a node id that differs from the one in its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the caller says that it is node {said}, and its certificate is node {shown}'s")]
 pub struct Impostor {
-    /// Who it says it is.
+    /// The node id that the caller claims.
     pub said: BrokerId,
-    /// Whose certificate it has.
+    /// The node id in its certificate.
     pub shown: BrokerId,
 }
 
 tokio::task_local! {
-    /// The peer whose request is being answered.
+    /// The peer whose request is being handled.
     static CALLER: Membership;
 }
 
 impl Membership {
-    /// What a peer with TLS has shown.
+    /// The membership that a TLS peer's certificate proves.
     pub fn of(certificate: Option<&Certificate>) -> Self {
         match certificate {
             None => Self::NoCertificate,
@@ -45,20 +44,19 @@ impl Membership {
         }
     }
 
-    /// The peer whose request is being answered. Within one process there is none, and nothing that it would have to
-    /// prove.
+    /// The membership of the peer whose request is being handled. In-process calls have no peer and need no proof.
     pub fn of_caller() -> Self {
         CALLER.try_with(|caller| *caller).unwrap_or(Self::Plain)
     }
 
-    /// Answers a request of the peer: it is the caller while that runs, but not in tasks that this starts.
+    /// Runs a request handler with this peer as the caller. Tasks that the handler spawns do not inherit the caller.
     pub async fn answer<F: Future>(self, answering: F) -> F::Output {
         CALLER.scope(self, answering).await
     }
 }
 
-/// Whether the caller whose request is being answered may say that it is `node`. One without a node's certificate may,
-/// if the port let it in.
+/// Validates the current caller's claim to be `node`. A caller without a node certificate passes if the port admitted
+/// it.
 pub fn check_caller(node: BrokerId) -> Result<(), Impostor> {
     match Membership::of_caller() {
         Membership::Node(shown) if shown != node => Err(Impostor { said: node, shown }),
@@ -66,7 +64,7 @@ pub fn check_caller(node: BrokerId) -> Result<(), Impostor> {
     }
 }
 
-/// Not FAILED_PRECONDITION: a controller that is told that takes the node that it asked for dead.
+/// Avoids FAILED_PRECONDITION, because a controller that receives that status considers the target node dead.
 impl From<Impostor> for Status {
     fn from(impostor: Impostor) -> Self {
         Self::unauthenticated(impostor.to_string())

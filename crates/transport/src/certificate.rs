@@ -1,4 +1,4 @@
-//! What a certificate says of who shows it.
+//! The identity in an X.509 certificate.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -11,10 +11,10 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::distinguished_name;
 
-/// How the alternative name (a URI) of a node's certificate begins; its `node.id` follows.
+/// The prefix of the URI alternative name in a node's certificate. The `node.id` follows it.
 pub const NODE_URI: &str = "ottla://node/";
 
-/// A certificate, read. That it is to be trusted was found out before.
+/// A parsed certificate. Parsing does not verify trust; that is done beforehand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     /// Its distinguished name, as Java writes it: the last part first, without blanks.
@@ -53,13 +53,13 @@ impl Certificate {
         Self::read(&der)
     }
 
-    /// The node whose certificate it is; `None` where it is no node's.
+    /// The node id in the certificate, or `None` if it is not a node certificate.
     pub fn node(&self) -> Option<BrokerId> {
         let mut ids = self
             .alternative_names
             .iter()
             .filter_map(|name| name.strip_prefix(NODE_URI)?.parse().ok());
-        // One that is for two nodes proves neither.
+        // A certificate that names two nodes identifies neither.
         ids.next().filter(|_| ids.next().is_none()).map(BrokerId)
     }
 }

@@ -1,4 +1,4 @@
-//! The side of TLS that connects.
+//! The client side of TLS.
 
 use std::fmt;
 use std::io;
@@ -16,7 +16,7 @@ use crate::material::{Keys, TlsError, provider, roots, versions};
 use crate::renewable::{Renewable, Renewed};
 use crate::source::{Source, Texts};
 
-/// Whom to trust, and what to show, as the files say now.
+/// A TLS client's current trust store and key store.
 pub struct ClientTls(Origin);
 
 enum Origin {
@@ -32,7 +32,7 @@ impl fmt::Debug for ClientTls {
 }
 
 impl ClientTls {
-    /// Trusts servers with a certificate of `trust`; shows the certificate of `keys` to those that ask.
+    /// Trusts servers whose certificates chain to `trust`, and presents the certificate in `keys` on request.
     pub fn new(keys: Option<KeyStore>, trust: TrustStore) -> Result<Self, TlsError> {
         let source = Source {
             keys,
@@ -46,7 +46,7 @@ impl ClientTls {
         Self(Origin::Node(server))
     }
 
-    /// Shakes hands with `host`, which must have a certificate for that name or address.
+    /// Performs the TLS handshake. The server's certificate must be valid for `host`.
     pub async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, format!("{host}: {error}")))?;
@@ -57,7 +57,7 @@ impl ClientTls {
         TlsConnector::from(config).connect(name, stream).await
     }
 
-    /// Reads the files again, and goes by them where they have changed and fit.
+    /// Reloads the files, and uses them if they have changed and are valid.
     pub fn renew(&self) -> Renewed {
         match &self.0 {
             Origin::Files(files) => files.renew(|source, texts, _| config(source, texts)),
@@ -80,7 +80,7 @@ pub(crate) fn config(source: &Source, texts: &Texts) -> Result<Arc<ClientConfig>
         Some(Keys { key, chain, .. }) => config.with_client_auth_cert(chain, key).map_err(refused)?,
         None => config.with_no_client_auth(),
     };
-    // gRPC alone is spoken this way.
+    // These connections carry only gRPC.
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))
 }

@@ -16,7 +16,7 @@ pub enum ConnectFailure {
     /// Packets are dropped, or the process hangs.
     #[error("there is no answer")]
     TimedOut,
-    /// The other side hangs up, with TLS and without.
+    /// The peer closes the connection, both with and without TLS.
     #[error("the connection is closed at once")]
     Closed,
     /// It was tried without TLS.
@@ -31,7 +31,7 @@ pub enum ConnectFailure {
     /// Both sides speak TLS, and the handshake failed.
     #[error(transparent)]
     Tls(#[from] TlsFailure),
-    /// Anything else, in the system's words.
+    /// Any other failure, with the operating system's message.
     #[error("{0}")]
     Other(String),
 }
@@ -62,7 +62,7 @@ pub enum TlsFailure {
     /// With the name of the server's alert.
     #[error("the port rejects the client certificate ({0})")]
     ClientCertificateRejected(String),
-    /// Anything else, in rustls' words.
+    /// Any other failure, with rustls' message.
     #[error("the TLS handshake fails: {0}")]
     Other(String),
 }

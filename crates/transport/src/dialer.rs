@@ -16,7 +16,7 @@ use tower::{Service, service_fn};
 use crate::ClientTls;
 use crate::last_read::{LastRead, Monitored};
 
-/// Makes gRPC connections. A clone goes by the same certificates.
+/// Opens gRPC connections. Clones share the same certificates.
 #[derive(Clone, Debug, Default)]
 pub struct Dialer(pub(crate) Option<Arc<ClientTls>>);
 
@@ -31,13 +31,13 @@ impl Dialer {
         Self(Some(tls))
     }
 
-    /// What is set for a connection to `address`, which is `host:port`.
+    /// The endpoint settings for `address`, which is `host:port`.
     pub fn endpoint(address: &str) -> Result<Endpoint, Error> {
         // The connection is encrypted below tonic, which would bring its own TLS where the scheme asked for it.
         Ok(Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true))
     }
 
-    /// Connects when something is called, and again after a connection broke.
+    /// Connects on the first call, and reconnects after a connection breaks.
     pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
         match &self.0 {
             None => endpoint.connect_lazy(),

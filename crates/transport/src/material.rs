@@ -1,4 +1,4 @@
-//! Keys and certificates, read and checked.
+//! Parsing and validation of keys and certificates.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::source::{Source, Texts};
 use crate::validation::{check_version, invalid, is_issuer, parse};
 use crate::{Certificate, CertificateProblem};
 
-/// Why TLS cannot be set up, or a renewed certificate is not taken.
+/// Why TLS cannot be set up, or a renewed certificate is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read.
@@ -21,7 +21,7 @@ pub enum TlsError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         #[source]
         source: std::io::Error,
     },
@@ -60,12 +60,12 @@ pub enum TlsError {
     /// `ssl.principal.mapping.rules` cannot be read.
     #[error("ssl.principal.mapping.rules: {0}")]
     Mapping(#[from] security::InvalidMapping),
-    /// There is no such cipher suite here.
+    /// The cipher suite is not supported.
     #[error("ssl.cipher.suites: {name} is not among {known}")]
     CipherSuite {
         /// The one that was asked for.
         name: String,
-        /// Those that there are.
+        /// The supported cipher suites.
         known: String,
     },
     /// Settings that rustls rejects, such as cipher suites that fit no enabled version.
@@ -85,7 +85,7 @@ pub enum TlsError {
         /// What is wrong with them.
         why: String,
     },
-    /// Nodes would know nobody.
+    /// The internal port has no trust store, so nodes could not authenticate each other.
     #[error(
         "nodes know each other by certificates of the cluster's own CA: set ssl.truststore.location for the internal \
          listener"
@@ -184,7 +184,7 @@ pub(crate) fn certificates(pem: &[u8], place: &str) -> Result<Vec<CertificateDer
     })
 }
 
-/// The CAs, where there are some.
+/// The trusted CAs, if a trust store is configured.
 pub(crate) fn roots(source: &Source, texts: &Texts) -> Result<Option<Arc<RootCertStore>>, TlsError> {
     let Some(pem) = &texts.trust else {
         return Ok(None);
@@ -203,7 +203,7 @@ pub(crate) fn roots(source: &Source, texts: &Texts) -> Result<Option<Arc<RootCer
     Ok(Some(Arc::new(roots)))
 }
 
-/// ring, with the cipher suites of these names, or all that it has.
+/// The ring crypto provider, limited to the named cipher suites if any are given.
 #[expect(
     deprecated,
     reason = "what is missed is key exchange that withstands quantum computers, which ring does not have"

@@ -1,4 +1,4 @@
-//! A node's two sides of TLS towards the others of its cluster.
+//! Server and client TLS for connections between nodes.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use security::tls::{ClientAuth, NodeTlsSettings, TlsStep};
 use crate::validation::ExpectedNode;
 use crate::{ClientTls, Dialer, ServerTls, TlsError};
 
-/// `ssl.principal.mapping.rules` that fit every name.
+/// The `ssl.principal.mapping.rules` value that matches every name.
 const WHOLE_NAME: &str = "DEFAULT";
 
-/// How the other nodes reach this one, and how it reaches them.
+/// A node's TLS configuration for incoming and outgoing internal connections.
 #[derive(Clone, Debug, Default)]
 pub struct NodeTls(Option<Both>);
 
@@ -23,7 +23,7 @@ struct Both {
 }
 
 impl NodeTls {
-    /// Neither has TLS.
+    /// Disables TLS in both directions.
     pub const fn none() -> Self {
         Self(None)
     }
@@ -32,9 +32,9 @@ impl NodeTls {
     /// identifies this node, and it does not.
     pub fn new(settings: &NodeTlsSettings) -> Result<Self, TlsError> {
         let mut tls = settings.tls.clone();
-        // Health is told to everybody; who may ask for more is judged by request.
+        // Health checks need no certificate. Other calls are authorized per request.
         tls.client_auth = ClientAuth::Requested;
-        // The rules are for clients' names. A node is who its certificate's URI says.
+        // Mapping rules apply only to clients. A node is identified by the URI in its certificate.
         WHOLE_NAME.clone_into(&mut tls.principal_rules);
         if tls.trust.is_none() {
             return Err(TlsError::NoAuthority);

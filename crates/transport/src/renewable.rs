@@ -1,4 +1,4 @@
-//! What is made from files, and made anew when they change.
+//! A value that is built from files and rebuilt when they change.
 
 use std::sync::Arc;
 
@@ -8,18 +8,18 @@ use parking_lot::Mutex;
 use crate::material::TlsError;
 use crate::source::{Source, Texts};
 
-/// What came of a look at the files.
+/// The outcome of reloading the files.
 #[derive(Debug)]
 pub enum Renewed {
     /// Nothing has changed.
     No,
-    /// New handshakes go by the new files.
+    /// New handshakes use the new files.
     Yes,
-    /// They have changed and cannot be used: everything stays as it was. It is said once for each change.
+    /// The files changed but are invalid, so the previous ones stay in use. Reported once per change.
     Refused(TlsError),
 }
 
-/// The last `T` that could be made.
+/// The most recent `T` that was built successfully.
 pub(crate) struct Renewable<T> {
     source: Source,
     current: ArcSwap<T>,

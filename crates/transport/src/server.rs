@@ -1,4 +1,4 @@
-//! A listener's side of TLS. Files that change are read again; open connections live on.
+//! The server side of TLS. Changed files are reloaded without closing open connections.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -20,10 +20,10 @@ use crate::renewable::{Renewable, Renewed};
 use crate::source::{Source, Texts};
 use crate::validation::{ExpectedNode, Stores};
 
-/// What HTTP clients may speak. Kafka's clients name nothing.
+/// The ALPN protocols offered to HTTP clients. Kafka clients do not use ALPN.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// Keys and certificates of a listener, as they are now.
+/// A listener's current keys and certificates.
 pub struct ServerTls {
     settings: TlsSettings,
     mapping: PrincipalMapping,
