@@ -1,4 +1,4 @@
-//! Kafka's standard authorizer: what follows from the ACLs for one client and one resource.
+//! Kafka's standard authorizer: evaluates the ACLs for one client and one resource.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -7,35 +7,35 @@ use super::set::{Prefixes, Rules};
 use super::{ANY_NAME, AclSet, Operation, PatternType, Permission, ResourceType, Rule};
 use crate::Principal;
 
-/// What is decided where no ACL is about a resource (`allow.everyone.if.no.acl.found`).
+/// The decision when no ACL matches a resource (`allow.everyone.if.no.acl.found`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WithoutAcl {
-    /// Nobody may.
+    /// Deny everyone.
     #[default]
     Refuse,
-    /// Everybody may.
+    /// Allow everyone.
     Allow,
 }
 
-/// The settings that ACLs are judged with.
+/// The authorizer's settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Authorizer {
     /// `super.users`: they may do everything, whatever ACLs say.
     pub super_users: BTreeSet<Principal>,
-    /// What holds where no ACL is about a resource.
+    /// The decision when no ACL matches a resource.
     pub without_acl: WithoutAcl,
 }
 
-/// Who asks, and from where.
+/// The principal and address of the client that sent a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Client<'a> {
-    /// Whom it has proved to be.
+    /// The authenticated principal.
     pub principal: &'a Principal,
     /// Its address.
     pub address: IpAddr,
 }
 
-/// What something is to be done to.
+/// The resource that an operation targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resource<'a> {
     /// Its type.
@@ -44,41 +44,41 @@ pub struct Resource<'a> {
     pub name: &'a str,
 }
 
-/// An answer, with its reason.
+/// An authorization decision, with its reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision<'a> {
     /// The principal is among `super.users`.
     SuperUser,
-    /// An ACL says so, and none denies it.
+    /// An ACL allows the operation, and none denies it.
     Allowed {
-        /// How the ACL's resource is meant.
+        /// The ACL's pattern type.
         pattern_type: PatternType,
         /// The ACL's resource.
         name: &'a str,
-        /// Whom the ACL concerns.
+        /// The ACL's principal.
         principal: &'a Principal,
-        /// What it says.
+        /// The matching rule.
         rule: &'a Rule,
     },
     /// An ACL denies it.
     Denied {
-        /// How the ACL's resource is meant.
+        /// The ACL's pattern type.
         pattern_type: PatternType,
         /// The ACL's resource.
         name: &'a str,
-        /// Whom the ACL concerns.
+        /// The ACL's principal.
         principal: &'a Principal,
-        /// What it says.
+        /// The matching rule.
         rule: &'a Rule,
     },
-    /// ACLs are about this resource, and none allows this to this client.
+    /// The resource has ACLs, but none allows this operation for this client.
     NotAmongAllowed,
     /// No ACL is about this resource: `allow.everyone.if.no.acl.found` decides.
     NoAcl(WithoutAcl),
 }
 
 impl Decision<'_> {
-    /// Whether the client may.
+    /// Whether the operation is allowed.
     pub const fn is_allowed(&self) -> bool {
         matches!(
             self,

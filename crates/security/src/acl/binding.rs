@@ -8,9 +8,9 @@ use crate::Principal;
 /// One ACL. It is its own identity: there are no two equal ones.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AclBinding {
-    /// What it is about.
+    /// The resource type.
     pub resource_type: ResourceType,
-    /// How `resource_name` is meant.
+    /// How `resource_name` is matched.
     pub pattern_type: PatternType,
     /// A name, a prefix, or `*`.
     pub resource_name: String,
@@ -18,22 +18,22 @@ pub struct AclBinding {
     pub principal: Principal,
     /// From where: an address, a network such as `10.0.0.0/8`, or `*`.
     pub host: String,
-    /// What is done.
+    /// The operation that is allowed or denied.
     pub operation: Operation,
-    /// Whether it may be done.
+    /// Whether the ACL allows or denies.
     pub permission: Permission,
 }
 
 /// An ACL that would never match, or that no other tool could remove.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidBinding {
-    /// Nothing has this name.
+    /// The resource name is empty.
     #[error("the resource's name is empty")]
     EmptyName,
-    /// There is one cluster.
+    /// The cluster resource has the wrong name.
     #[error("a CLUSTER resource is named {CLUSTER:?}, not {0:?}")]
     NotTheCluster(String),
-    /// Nobody comes from there.
+    /// The host is not an address, a network or `*`.
     #[error("{0:?} is no host: expected an address, a network such as 10.0.0.0/8, or *")]
     Host(String),
 }

@@ -1,8 +1,8 @@
-//! Which ACLs are meant, where tools list or delete them.
+//! Filters that select the ACLs to list or delete.
 
 use super::{ANY_NAME, AclBinding, Operation, PatternType, Permission, ResourceType};
 
-/// How a filter's resource name is meant.
+/// How a filter's resource name is matched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PatternFilter {
     /// ACLs of any pattern with exactly this name.
@@ -13,12 +13,12 @@ pub enum PatternFilter {
     Exactly(PatternType),
 }
 
-/// What an ACL must have in common; `None` is no condition.
+/// The conditions that an ACL must meet. `None` matches any value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AclFilter {
-    /// What it is about.
+    /// The resource type.
     pub resource_type: Option<ResourceType>,
-    /// How `resource_name` is meant.
+    /// How `resource_name` is matched.
     pub pattern: PatternFilter,
     /// The resource's name.
     pub resource_name: Option<String>,
@@ -26,9 +26,9 @@ pub struct AclFilter {
     pub principal: Option<String>,
     /// The host as the ACL has it.
     pub host: Option<String>,
-    /// What is done.
+    /// The operation.
     pub operation: Option<Operation>,
-    /// Whether it may be done.
+    /// Allow or deny.
     pub permission: Option<Permission>,
 }
 
@@ -44,7 +44,7 @@ impl AclFilter {
         permission: None,
     };
 
-    /// Whether the ACL is meant.
+    /// Whether the ACL matches this filter.
     pub fn matches(&self, acl: &AclBinding) -> bool {
         fn is<T: PartialEq>(wanted: Option<&T>, found: &T) -> bool {
             wanted.is_none_or(|wanted| wanted == found)

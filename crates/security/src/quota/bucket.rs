@@ -1,4 +1,4 @@
-//! Changes that the controller makes for a client (KIP-599): a bucket that fills with time.
+//! The token bucket for controller mutation quotas (KIP-599).
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use super::windows::{WINDOW, WINDOWS};
 pub struct Bucket {
     /// Below 0 while there is a debt.
     left: f64,
-    /// By how much it fills a second.
+    /// The refill rate, per second.
     rate: f64,
     at: Instant,
 }
@@ -39,7 +39,7 @@ impl Bucket {
         Duration::try_from_secs_f64(-self.left / rate).unwrap_or(Duration::MAX)
     }
 
-    /// Whether it is as good as new.
+    /// Whether the bucket has refilled completely.
     pub fn is_full(&mut self, now: Instant) -> bool {
         self.fill(self.rate, now);
         self.left >= most(self.rate)

@@ -1,4 +1,4 @@
-//! What clients have used, by whoever shares a limit.
+//! Quota usage, tracked per group of clients that share a limit.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -8,24 +8,24 @@ use super::bucket::Bucket;
 use super::limit::{Limit, Sharers};
 use super::windows::{WINDOW, WINDOWS, Windows};
 
-/// How long a client is left waiting at most for the time that its requests took: the next second is a new one.
+/// The maximum throttle time for the request time quota: one window.
 const LONGEST_FOR_TIME: Duration = WINDOW;
-/// Who has used nothing lately may use as much at once as all complete windows allow.
+/// The burst allowed to an idle client: the quota of all complete windows.
 const AT_ONCE: Duration = Duration::from_secs(WINDOWS as u64 - 1);
 /// Accounts are looked through for idle ones whenever there are twice as many as after the last time, or this many.
 const FEW: usize = 1000;
 
-/// When a client gets what it asked for.
+/// Whether a request is served now or must be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Given {
-    /// At once; then it waits for so long.
+    /// Serve it now, then throttle the client for this long.
     Now(Duration),
-    /// It is told to ask again after so long.
+    /// The client must retry after this long.
     Later(Duration),
 }
 
 impl Given {
-    /// How long the client waits.
+    /// The throttle time.
     pub fn wait(self) -> Duration {
         match self {
             Self::Now(wait) | Self::Later(wait) => wait,
@@ -51,7 +51,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Notes what a client used, and says how long it has to be left waiting.
+    /// Records usage and returns the throttle time.
     pub fn charge(&mut self, key: QuotaKey, limit: &Limit, amount: f64, now: Instant) -> Duration {
         self.make_room(now);
         let windows = self.rates.entry((key, limit.sharers.clone())).or_default();

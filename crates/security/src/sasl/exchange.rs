@@ -1,4 +1,4 @@
-//! One exchange: the messages of one mechanism, from the first to a name or a refusal.
+//! The state machine for one SASL exchange, from the first message to success or rejection.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::{Mechanism, Reason};
 use crate::Secret;
 use crate::scram::{ScramChallenge, ScramCredential, ScramMechanism, ScramServer};
 
-/// What an exchange has to know before it goes on. Finding it out may take time.
+/// A lookup that the exchange needs before it can continue. It may be slow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
     /// What is kept of the user's password ([`scram::credential_for`](crate::scram::credential_for)), and a new nonce.
@@ -21,12 +21,12 @@ pub enum Question {
     },
     /// Whether this is the user's password.
     Password {
-        /// Whose.
+        /// The user name.
         user: String,
-        /// It may be.
+        /// The password to verify.
         password: Secret,
     },
-    /// What a token proves.
+    /// Validate this token.
     Token(Secret),
 }
 
@@ -55,10 +55,10 @@ pub enum PasswordCheck {
     Wrong,
 }
 
-/// Where an exchange stands.
+/// The state of an exchange.
 #[derive(Debug)]
 pub(super) enum Exchange {
-    /// Nothing was said.
+    /// No message has been received yet.
     Begun(Mechanism),
     /// The user's credential is being looked up.
     Asked(ScramServer),
@@ -68,22 +68,22 @@ pub(super) enum Exchange {
     Named(String),
     /// A token is being checked; the client wants to act for this user, or does not say.
     Presented { acts_for: String },
-    /// The client was told that its token is refused, and has to say that it heard it.
+    /// The client was notified that its token is rejected, and must acknowledge that.
     Declined(TokenError),
 }
 
 /// What comes next.
 #[derive(Debug)]
 pub(super) enum Turn {
-    /// The client is told this, and answers.
+    /// Send this challenge and wait for the client's response.
     Say(Exchange, Vec<u8>),
-    /// This is found out.
+    /// Perform this lookup.
     Ask(Exchange, Question),
-    /// The client is who it says.
+    /// The client is authenticated.
     Proved(Proved),
 }
 
-/// The end of a good exchange.
+/// The result of a successful exchange.
 #[derive(Debug)]
 pub(super) struct Proved {
     pub(super) user: String,
@@ -94,7 +94,7 @@ pub(super) struct Proved {
 }
 
 impl Exchange {
-    /// The client's next message.
+    /// Handles the client's next message.
     pub(super) fn hear(self, message: &[u8]) -> Result<Turn, Reason> {
         match self {
             Self::Begun(Mechanism::Plain) => {
@@ -136,7 +136,7 @@ impl Exchange {
         }
     }
 
-    /// The answer to what was asked.
+    /// Continues with the result of the lookup.
     pub(super) fn learn(self, finding: Finding) -> Result<Turn, Reason> {
         match (self, finding) {
             (Self::Asked(server), Finding::Credential { credential, nonce }) => {
