@@ -1,11 +1,10 @@
-//! How connections are protected, and how one node reaches another.
+//! TLS and connections between nodes.
 //!
-//! **Owns** TLS: certificates and keys as files or texts, their renewal while a node runs ([`ServerTls`],
-//! [`ClientTls`]), what a certificate says of who shows it ([`Certificate`]), and the connections between the nodes of
-//! a cluster ([`NodeTls`], [`Dialer`], [`Membership`]); and why a connection cannot be made ([`ConnectFailure`]).
+//! **Owns** TLS: certificates and keys from files or inline PEM, their renewal while a node runs ([`ServerTls`],
+//! [`ClientTls`]), the identity in a certificate ([`Certificate`]), connections between nodes ([`NodeTls`], [`Dialer`],
+//! [`Membership`]), and the diagnosis of failed connections ([`ConnectFailure`]).
 //!
-//! **Never** decides what a peer may do: it says who the peer is. Cryptography is rustls', with ring below it and
-//! nothing else.
+//! **Never** authorizes a peer; it only authenticates it. All cryptography comes from rustls with ring.
 
 mod authority;
 mod caller;

@@ -14,7 +14,7 @@ pub(crate) struct Source {
     pub(crate) trust: Option<TrustStore>,
 }
 
-/// What was there when it was read last. Equal texts need not be looked at again.
+/// The PEM contents as last read. Unchanged contents need not be validated again.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Texts {
     /// Private key and certificates.
@@ -30,7 +30,7 @@ impl fmt::Debug for Texts {
 }
 
 impl Source {
-    /// Reads all of it anew.
+    /// Reads the key store and the trust store again.
     pub(crate) fn read(&self) -> Result<Texts, TlsError> {
         let keys = match &self.keys {
             None => None,
@@ -49,7 +49,7 @@ impl Source {
         Ok(Texts { keys, trust })
     }
 
-    /// What errors call the place of key and certificate.
+    /// The key store's name in error messages.
     pub(crate) fn keys_place(&self) -> String {
         match &self.keys {
             Some(KeyStore::File(path)) => path.display().to_string(),
@@ -57,7 +57,7 @@ impl Source {
         }
     }
 
-    /// What errors call the place of the CAs' certificates.
+    /// The trust store's name in error messages.
     pub(crate) fn trust_place(&self) -> String {
         match &self.trust {
             Some(TrustStore::File(path)) => path.display().to_string(),
@@ -73,7 +73,7 @@ fn file(path: &Path) -> Result<Vec<u8>, TlsError> {
     })
 }
 
-/// A properties file may have a whole PEM text in one line, with blanks where lines ended.
+/// Restores line breaks: a properties file may hold a whole PEM text on one line, with spaces in their place.
 fn in_lines(text: &str) -> String {
     const DASHES: &str = "-----";
     let mut lines = String::with_capacity(text.len() + 2);
