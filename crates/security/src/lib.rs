@@ -1,10 +1,10 @@
-//! Who a client is, what it may do, and how much of it.
+//! Authentication, authorization and quotas.
 //!
-//! **Owns** principals ([`Principal`]), access control lists and the rules by which they are judged ([`acl`]),
-//! logging in ([`sasl`], [`scram`]) and client quotas ([`quota`]). Names and meanings are Kafka's.
+//! **Owns** principals ([`Principal`]), ACLs and their evaluation ([`acl`]), authentication ([`sasl`], [`scram`]) and
+//! client quotas ([`quota`]). Names and semantics follow Kafka.
 //!
-//! **Never** opens a socket, reads a clock, or knows what a broker is: messages and the time go in, answers come
-//! out. Secrets are kept out of every `Debug` and every error.
+//! **Never** opens a socket, reads a clock, or depends on the broker: it takes messages and the time, and returns
+//! responses. Secrets never appear in `Debug` output or errors.
 
 pub mod acl;
 pub mod jaas;

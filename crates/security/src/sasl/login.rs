@@ -1,4 +1,4 @@
-//! A connection's login: which requests may come when, and what they lead to. Again (KIP-368) too.
+//! A connection's SASL state machine: which requests are allowed when, including re-authentication (KIP-368).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use super::exchange::{Exchange, Proved, Turn};
 use super::{Finding, Mechanism, Question, Reason, SaslSettings};
 use crate::Principal;
 
-/// A login may be renewed once in so long.
+/// The minimum interval between re-authentications.
 const AGAIN_EVERY: Duration = Duration::from_secs(1);
 
 /// What a client that is logging in has sent.
@@ -19,7 +19,7 @@ pub enum Message<'a> {
     Handshake {
         /// 0: the mechanism's messages follow as they are; 1: in SaslAuthenticate requests.
         version: i16,
-        /// What the client wants.
+        /// The requested mechanism.
         mechanism: &'a str,
     },
     /// A message of the mechanism.
@@ -28,42 +28,42 @@ pub enum Message<'a> {
     Other,
 }
 
-/// Whether the broker has the version of ApiVersions that a client begins with.
+/// Whether the broker supports the version of the client's ApiVersions request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VersionsAsked {
-    /// It is answered.
+    /// The version is supported.
     Known,
-    /// The client is told which versions there are, and asks again.
+    /// The response lists the supported versions, and the client retries.
     Unknown,
 }
 
-/// How the messages of the mechanism travel.
+/// How SASL tokens are framed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framing {
-    /// In requests.
+    /// In SaslAuthenticate requests.
     Requests,
-    /// Alone behind their length, since the client made a handshake of version 0.
+    /// With only a length prefix, because the client used SaslHandshake version 0.
     Bare,
 }
 
-/// What the client is told.
+/// The broker's next action.
 #[derive(Debug)]
 pub enum Step {
-    /// What every client is told that asks for versions.
+    /// Send the usual ApiVersions response.
     Versions,
-    /// The mechanism is fine.
+    /// Accept the mechanism.
     Handshake,
-    /// A message of the mechanism, to which the client answers.
+    /// Send this challenge and wait for the client's response.
     Say(Vec<u8>),
-    /// Nothing yet: this is found out first, and goes into [`Login::learn`].
+    /// Perform this lookup and pass the result to [`Login::learn`].
     Ask(Question),
     /// The last message of the mechanism: the client is logged in.
     Done {
-        /// Who it is.
+        /// The authenticated principal.
         principal: Principal,
         /// May be empty.
         last: Vec<u8>,
-        /// After which time the client has to log in again.
+        /// The session lifetime, after which the client must re-authenticate.
         lifetime: Option<Duration>,
     },
 }
@@ -71,7 +71,7 @@ pub enum Step {
 /// A client that has logged in.
 #[derive(Clone, Debug)]
 pub struct Session {
-    /// Who it is.
+    /// The authenticated principal.
     pub principal: Principal,
     mechanism: Mechanism,
     expires: Option<Instant>,
@@ -89,24 +89,24 @@ pub struct Login {
 
 #[derive(Debug)]
 enum State {
-    /// The client may ask for versions, and say which mechanism it wants.
+    /// The client may send ApiVersions or SaslHandshake.
     Begun,
     /// It has asked for versions.
     Versioned,
-    /// The mechanism's messages come.
+    /// SASL tokens are being exchanged.
     Exchange {
         mechanism: Mechanism,
         framing: Framing,
         exchange: Exchange,
     },
-    /// The client wants to go on with another mechanism than it came with: its next message is refused.
+    /// The client tried to re-authenticate with a different mechanism. Its next message is rejected.
     Strayed(Framing),
-    /// Nothing is under way: the client is logged in, or was refused.
+    /// No exchange is in progress: the client is authenticated or was rejected.
     Rest,
 }
 
 impl Login {
-    /// A connection that has just been made.
+    /// Creates the state for a new connection.
     pub fn new(settings: Arc<SaslSettings>) -> Self {
         Self {
             settings,
@@ -115,12 +115,12 @@ impl Login {
         }
     }
 
-    /// Who has logged in.
+    /// The authenticated session, if any.
     pub fn session(&self) -> Option<&Session> {
         self.session.as_ref()
     }
 
-    /// How the client's next message travels.
+    /// The framing of the client's next message.
     pub fn framing(&self) -> Framing {
         match self.state {
             State::Exchange { framing, .. } | State::Strayed(framing) => framing,
@@ -128,8 +128,8 @@ impl Login {
         }
     }
 
-    /// Begins another login on a connection whose client has logged in, where it may: not where logins hold for ever,
-    /// and not at once after the last.
+    /// Starts re-authentication if it is allowed. It is not if sessions never expire, or too soon after the previous
+    /// one.
     pub fn may_begin_again(&mut self, now: Instant) -> bool {
         let Some(session) = &mut self.session else {
             return false;
@@ -143,7 +143,7 @@ impl Login {
         true
     }
 
-    /// The client's next message. After an error the connection ends.
+    /// Handles the client's next message. After an error the connection must be closed.
     pub fn hear(&mut self, message: Message<'_>, now: Instant) -> Result<Step, Reason> {
         match (std::mem::replace(&mut self.state, State::Rest), message) {
             (State::Begun, Message::Versions(asked)) => {
@@ -180,7 +180,7 @@ impl Login {
         }
     }
 
-    /// The answer to what [`Step::Ask`] asked.
+    /// Continues with the result of the lookup that [`Step::Ask`] requested.
     pub fn learn(&mut self, finding: Finding, now: Instant) -> Result<Step, Reason> {
         let State::Exchange {
             mechanism,
@@ -244,7 +244,7 @@ impl Login {
         self.session = Some(Session {
             principal: principal.clone(),
             mechanism,
-            // A time that no clock can show is as good as none.
+            // An expiry that overflows the clock is treated as no expiry.
             expires: lifetime.and_then(|lifetime| now.checked_add(lifetime)),
             renewed: before.and_then(|before| before.renewed),
         });
@@ -257,7 +257,7 @@ impl Login {
 }
 
 impl Session {
-    /// Whether the client should have logged in again by now: only that can it still do.
+    /// Whether the session has expired. If so, the client may only re-authenticate.
     pub fn is_expired(&self, now: Instant) -> bool {
         self.expires.is_some_and(|expires| expires <= now)
     }

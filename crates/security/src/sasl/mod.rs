@@ -1,7 +1,7 @@
-//! SASL: how clients prove on a connection who they are.
+//! SASL authentication.
 //!
-//! [`Login`] is one connection's: requests and the time go in, what the client is told comes out, and what has to be
-//! found out first ([`Question`]). Whoever has the sockets finds it out.
+//! [`Login`] is one connection's state machine. It takes requests and the time, and returns either a response or a
+//! lookup ([`Question`]) for the connection's owner to perform.
 
 mod bearer;
 mod exchange;

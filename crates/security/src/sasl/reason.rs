@@ -1,4 +1,4 @@
-//! Why a login fails: for the log of the broker. Clients get one and the same text, whatever it was.
+//! Reasons for authentication failures, for the broker's log. Clients always get the same generic message.
 
 use super::token::TokenError;
 use crate::Principal;
@@ -7,7 +7,7 @@ use crate::scram::ScramError;
 /// Why a login failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
-    /// A message that is not built as its mechanism has it.
+    /// The message is malformed for its mechanism.
     #[error("malformed message: {0}")]
     Malformed(&'static str),
     /// Something else than a login, or a login at the wrong moment.
@@ -16,19 +16,19 @@ pub enum Reason {
     /// The listener does not have the mechanism.
     #[error("mechanism {0:?} is not among sasl.enabled.mechanisms")]
     Mechanism(String),
-    /// Somebody wants to act as somebody else.
+    /// The authorization id differs from the authenticated user.
     #[error("the client asks to act as another user")]
     OtherUser,
     /// PLAIN.
     #[error("wrong password for user {user:?}, or no such user")]
     Password {
-        /// Whose it was to be.
+        /// The claimed user name.
         user: String,
     },
     /// SCRAM.
     #[error("{why}{}", .user.as_ref().map(|user| format!(" (user {user:?})")).unwrap_or_default())]
     Scram {
-        /// Who it was to be, where that was said.
+        /// The claimed user name, if the client sent one.
         user: Option<String>,
         /// What was wrong.
         why: ScramError,
@@ -36,10 +36,10 @@ pub enum Reason {
     /// OAUTHBEARER.
     #[error("token refused: {0}")]
     Token(TokenError),
-    /// A login is renewed as it was made.
+    /// Re-authentication must use the same mechanism.
     #[error("a connection of {0} cannot change its SASL mechanism")]
     OtherMechanism(Principal),
-    /// A login is renewed by who made it.
+    /// Re-authentication must yield the same principal.
     #[error("a connection of {0} cannot become that of {1}")]
     OtherPrincipal(Principal, Principal),
 }

@@ -1,4 +1,4 @@
-//! What a listener is told of SASL.
+//! A listener's SASL settings.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -51,17 +51,17 @@ pub struct SaslSettings {
     pub mechanisms: Vec<Mechanism>,
     /// The users of `plain.sasl.jaas.config`. Where it is not set, PLAIN checks against the cluster's SCRAM credentials.
     pub plain_users: Option<BTreeMap<String, Secret>>,
-    /// Where tokens come from; there where OAUTHBEARER is enabled.
+    /// The token validation settings. Present if OAUTHBEARER is enabled.
     pub oauth: Option<OAuthBearerSettings>,
     /// `sasl.server.max.receive.size`: the largest message of a client that has not logged in.
     pub max_receive_bytes: usize,
     /// `connections.max.reauth.ms`; `None`: a login holds as long as its connection.
     pub max_reauth: Option<Duration>,
-    /// `connection.failed.authentication.delay.ms`: how late a refusal is answered.
+    /// `connection.failed.authentication.delay.ms`: the delay before the response to a failed authentication.
     pub failure_delay: Duration,
 }
 
-/// How tokens are judged (`sasl.oauthbearer.*`).
+/// How tokens are validated (`sasl.oauthbearer.*`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OAuthBearerSettings {
     /// `sasl.oauthbearer.jwks.endpoint.url`: `file:` or `https:`, where the provider's keys are.

@@ -9,7 +9,7 @@ use super::message::{ServerFirst, decode, encode, escape, text};
 use super::{ITERATIONS, ScramError, ScramMechanism};
 use crate::Secret;
 
-/// A client that has not heard of the server yet.
+/// A SCRAM client before the server's first message.
 #[derive(Debug)]
 pub struct ScramClient {
     mechanism: ScramMechanism,
@@ -41,12 +41,13 @@ impl ScramClient {
         }
     }
 
-    /// What the client begins with.
+    /// The client-first message.
     pub fn message(&self) -> Vec<u8> {
         format!("n,,{}", self.first_bare).into_bytes()
     }
 
-    /// Answers the server's first message. One that wants the password hashed too seldom is after the password.
+    /// Responds to the server-first message. Rejects too low an iteration count, which would make the password easy to
+    /// guess.
     pub fn prove(&self, server_first: &[u8]) -> Result<ScramProof, ScramError> {
         let server_first = text(server_first)?;
         let told = ServerFirst::read(server_first)?;
@@ -74,7 +75,7 @@ impl ScramClient {
 }
 
 impl ScramProof {
-    /// What the server is told.
+    /// The client-final message.
     pub fn message(&self) -> &[u8] {
         self.message.as_bytes()
     }

@@ -1,9 +1,9 @@
-//! What a cluster keeps of a user's password.
+//! Stored SCRAM credentials.
 
 use std::fmt;
 use std::ops::RangeInclusive;
 
-/// How often a password may be hashed: fewer make guessing cheap, more make each login dear.
+/// The allowed iteration counts. Fewer make guessing cheap, and more make each login expensive.
 pub const ITERATIONS: RangeInclusive<u32> = 4096..=16384;
 
 /// Which hash an exchange uses.
@@ -38,7 +38,7 @@ impl ScramMechanism {
     }
 }
 
-/// What is checked at a login. Whoever has `server_key` can pass for the cluster, so it is shown nowhere.
+/// A stored SCRAM credential. Anyone with `server_key` can impersonate the cluster, so it is never displayed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
     /// Random, made when the password was set.

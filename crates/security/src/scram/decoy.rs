@@ -1,4 +1,4 @@
-//! Credentials for users who do not exist, so that nobody learns from an exchange who does.
+//! Fake credentials for unknown users, which prevent user enumeration.
 
 use super::{ITERATIONS, ScramCredential, ScramMechanism};
 

@@ -5,7 +5,7 @@ use subtle::ConstantTimeEq;
 use super::message::{ClientFinal, ClientFirst, decode, encode};
 use super::{ScramCredential, ScramError, ScramMechanism};
 
-/// An exchange whose client has said who it wants to be.
+/// An exchange after the client-first message.
 #[derive(Clone)]
 pub struct ScramServer {
     mechanism: ScramMechanism,
@@ -53,7 +53,7 @@ impl ScramServer {
         })
     }
 
-    /// Who the client wants to be.
+    /// The claimed user name.
     pub fn user(&self) -> &str {
         &self.user
     }
@@ -76,7 +76,7 @@ impl ScramServer {
 }
 
 impl ScramChallenge {
-    /// What the client is told.
+    /// The server-first message.
     pub fn message(&self) -> &[u8] {
         self.server_first.as_bytes()
     }

@@ -1,4 +1,4 @@
-//! TLS: what the ends of a connection are told of it.
+//! TLS settings.
 
 mod settings;
 

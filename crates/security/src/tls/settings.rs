@@ -1,4 +1,4 @@
-//! What one end of TLS connections is told (`ssl.*`).
+//! The TLS settings for one end of a connection (`ssl.*`).
 
 use std::path::PathBuf;
 
@@ -33,9 +33,9 @@ pub enum ClientAuth {
     /// They are not asked for one.
     #[default]
     None,
-    /// They may; a bad one is refused.
+    /// A certificate is optional, but an invalid one is rejected.
     Requested,
-    /// They must.
+    /// A certificate is required.
     Required,
 }
 
@@ -49,7 +49,7 @@ pub enum TlsVersion {
 }
 
 impl TlsVersion {
-    /// Both that are good.
+    /// All supported versions.
     pub const ALL: [Self; 2] = [Self::V1_2, Self::V1_3];
 
     /// As Java writes it.
@@ -61,18 +61,18 @@ impl TlsVersion {
     }
 }
 
-/// What a listener is told of TLS.
+/// A listener's TLS settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSettings {
     /// The listener's own key and certificates.
     pub keys: KeyStore,
-    /// Whom clients' certificates must come from.
+    /// The CAs that client certificates must chain to.
     pub trust: Option<TrustStore>,
     /// Whether clients show a certificate.
     pub client_auth: ClientAuth,
     /// `ssl.enabled.protocols`.
     pub versions: Vec<TlsVersion>,
-    /// `ssl.cipher.suites`, by Java's names; none stands for all that are good.
+    /// `ssl.cipher.suites`, by Java's names. Empty means all supported suites.
     pub cipher_suites: Vec<String>,
     /// `ssl.principal.mapping.rules`.
     pub principal_rules: String,

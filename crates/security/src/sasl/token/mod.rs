@@ -1,7 +1,7 @@
-//! Signed tokens (JWT, RFC 7519): whose they are, and for how long.
+//! Validation of signed tokens (JWT, RFC 7519).
 //!
-//! Only signatures of a private key count, of an algorithm that the token names and the key is for. Claims have the type
-//! that the RFC gives them, or the token is refused.
+//! Only asymmetric signatures are accepted, with an algorithm that both the token and the key allow. A token is
+//! rejected if a claim has a different type than the RFC specifies.
 
 mod claims;
 mod keys;
@@ -25,19 +25,19 @@ const LONGEST: usize = 64 << 10;
 /// What a token proves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
-    /// Whose it is.
+    /// The token's subject.
     pub subject: String,
-    /// For how long it still counts; never 0.
+    /// The remaining lifetime; never 0.
     pub valid_for: Duration,
 }
 
-/// Why a token is refused. Clients are told none of it, and none of it repeats the token.
+/// Why a token is rejected. The reason is not sent to the client and never includes the token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// Not a signed token.
     #[error("it is not a signed token: {0}")]
     Malformed(&'static str),
-    /// None of ours: no signature, a shared secret, or an algorithm that we do not have.
+    /// The algorithm is `none`, symmetric or unsupported.
     #[error("its algorithm {0:?} is not among those that count: RS, PS, ES256, ES384 and EdDSA")]
     Algorithm(String),
     /// The provider's keys do not have it. They may have changed since they were read.
@@ -49,16 +49,16 @@ pub enum TokenError {
     /// A claim that is not there, or not of its type.
     #[error("its claim {0:?} is missing, or not of its type")]
     Claim(String),
-    /// Its time is over.
+    /// The token has expired.
     #[error("it expired {0} s ago")]
     Expired(u64),
-    /// Its time has not come.
+    /// The token is not valid yet.
     #[error("it counts only in {0} s")]
     Early(u64),
-    /// Of another provider.
+    /// The issuer is not the expected one.
     #[error("it was issued by {0:?}")]
     Issuer(String),
-    /// For another service.
+    /// The audience is not the expected one.
     #[error("it is for {0:?}")]
     Audience(Vec<String>),
 }
@@ -67,11 +67,11 @@ pub enum TokenError {
 struct Header {
     alg: String,
     kid: Option<String>,
-    /// What a reader must understand: we know none of it.
+    /// Critical header extensions. None is supported.
     crit: Option<serde::de::IgnoredAny>,
 }
 
-/// Judges a token; `now` is the time since 1970.
+/// Validates a token. `now` is the time since the Unix epoch.
 pub fn verify(
     token: &str,
     keys: &KeySet,
