@@ -228,9 +228,9 @@ impl BatchHeader {
         self.attributes & 0x20 != 0
     }
 
-    /// From when on the batch's tombstones, or the marker of a transaction that left nothing else,
-    /// may go (KIP-534), in milliseconds since 1970: attribute bit 6 says that compaction has put it
-    /// in the base timestamp's place.
+    /// The time after which the batch's tombstones, or the marker of a transaction with no remaining records, may be
+    /// removed (KIP-534), in milliseconds since 1970. Attribute bit 6 indicates that compaction stored it in the base
+    /// timestamp field.
     pub fn delete_horizon(&self) -> Option<i64> {
         (self.attributes & DELETE_HORIZON_BIT != 0).then_some(self.base_timestamp)
     }

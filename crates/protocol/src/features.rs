@@ -25,7 +25,7 @@ pub const ACCESS_CONTROL: i16 = 3;
 /// many of them must have a record of such a partition.
 pub const REASSIGNMENT: i16 = 3;
 
-/// The level of `metadata.version` that new clusters are born with.
+/// The level of `metadata.version` that new clusters start with.
 pub const NEWEST_METADATA_VERSION: i16 = ACCESS_CONTROL;
 
 /// Which partition of `__consumer_offsets` keeps a group whose name has a negative hash: at level 1 Kafka's, at level 0
@@ -50,12 +50,12 @@ pub struct Supported {
     pub name: &'static str,
     /// The lowest level.
     pub min: i16,
-    /// The highest level, with which new clusters are born.
+    /// The highest level, which new clusters start with.
     pub max: i16,
 }
 
 impl Supported {
-    /// As nodes tell each other.
+    /// Converts to the form that nodes exchange.
     pub fn to_wire(&self) -> SupportedFeature {
         SupportedFeature {
             name: self.name.to_owned(),
@@ -72,7 +72,7 @@ pub const KRAFT_VERSION: &str = "kraft.version";
 /// The level of `kraft.version` from which the voters may change.
 pub const VOTERS_CHANGE: i16 = 1;
 
-/// What this binary knows.
+/// The features and levels that this binary supports.
 pub const SUPPORTED: &[Supported] = &[
     Supported {
         name: METADATA_VERSION,

@@ -1,14 +1,14 @@
-//! The greeting that every internal conversation begins with, and whether a peer's greeting fits.
+//! The handshake that starts every internal connection, and its validation.
 
 use crate::{
     BrokerId, ClusterId, DirectoryId, HIGHEST_INTERNAL_VERSION, IncarnationId, LOWEST_INTERNAL_VERSION,
     features, grpc::v1::InternalHello,
 };
 
-/// Foreign text ends up in logs: no more than so many of its characters do.
+/// The maximum number of characters of peer-supplied text that are logged.
 const FOREIGN_TEXT: usize = 64;
 
-/// Who this process is, as it tells its peers.
+/// The identity that this process sends to its peers.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalNode<'a> {
     /// Its cluster; a broker that has never met its quorum has none yet.
@@ -21,10 +21,10 @@ pub struct LocalNode<'a> {
     pub incarnation: IncarnationId,
 }
 
-/// What in a peer's greeting does not fit.
+/// Why a peer's handshake is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HelloMismatch {
-    /// No version of the internal conversation that both know.
+    /// The nodes have no internal protocol version in common.
     #[error(
         "node {peer} speaks versions {lowest} to {highest} of the internal protocol; this node speaks \
          {LOWEST_INTERNAL_VERSION} to {HIGHEST_INTERNAL_VERSION}: upgrade the older of the two first to a release \
@@ -45,17 +45,17 @@ pub enum HelloMismatch {
         peer: BrokerId,
         /// Its cluster, as it names it: shortened and escaped.
         found: String,
-        /// Ours.
+        /// This node's cluster id.
         own: ClusterId,
     },
-    /// The peer wanted to reach somebody else.
+    /// The peer expected a different node.
     #[error("node {peer} expected to reach node {expected}; this is node {own}")]
     WrongNode {
         /// The peer.
         peer: BrokerId,
-        /// Whom it expected here.
+        /// The node id that the peer expected.
         expected: BrokerId,
-        /// Who we are.
+        /// This node's id.
         own: BrokerId,
     },
     /// The peer's quorum knows this node by another directory.
@@ -66,7 +66,7 @@ pub enum HelloMismatch {
     WrongDirectory {
         /// The peer.
         peer: BrokerId,
-        /// Who we are.
+        /// This node's id.
         own: BrokerId,
         /// The directory that holds our vote, as the peer knows.
         expected: DirectoryId,
@@ -83,7 +83,7 @@ impl From<HelloMismatch> for tonic::Status {
 }
 
 impl LocalNode<'_> {
-    /// The greeting for a peer; `expected` is whom this node believes to reach.
+    /// Builds the handshake message. `expected` is the node id that the peer should have.
     pub fn hello(&self, expected: Option<BrokerId>) -> InternalHello {
         InternalHello {
             cluster_id: self
@@ -107,7 +107,7 @@ impl LocalNode<'_> {
         }
     }
 
-    /// Checks a peer's greeting. A peer, or a node, that does not know its cluster yet fits any.
+    /// Validates a peer's handshake. If either side does not know its cluster id yet, any cluster id matches.
     pub fn check(&self, hello: &InternalHello) -> Result<(), HelloMismatch> {
         let peer = BrokerId(hello.node_id);
         if common_version(hello).is_none() {
@@ -156,7 +156,7 @@ impl LocalNode<'_> {
 /// The version of the internal protocol that this node and the greeting's sender speak with each other: the
 /// highest that both know. `None` where there is none.
 pub fn common_version(hello: &InternalHello) -> Option<u32> {
-    // A node that tells no highest version speaks one alone.
+    // A node that sends no highest version supports exactly one.
     let theirs = hello.protocol_version..=hello.max_protocol_version.max(hello.protocol_version);
     (LOWEST_INTERNAL_VERSION..=HIGHEST_INTERNAL_VERSION)
         .rev()

@@ -27,8 +27,9 @@ pub use ids::{
 };
 pub use topic_name::{CONSUMER_OFFSETS, InvalidTopicName, TRANSACTION_STATE, TopicName};
 
-/// The lowest version of the internal gRPC conversation between nodes that this binary speaks. Commit b4c8e7f
-/// speaks 1 alone, and refuses greetings that begin with another number.
+/// The lowest version of the internal gRPC protocol that this binary supports. Commit b4c8e7f supports only version 1,
+/// and rejects handshakes whose lowest version differs.
 pub const LOWEST_INTERNAL_VERSION: u32 = 1;
-/// The highest one. A peer without a version in common is refused by name before anything else is exchanged.
+/// The highest supported version. A peer with no version in common is rejected, by name, before anything else is
+/// exchanged.
 pub const HIGHEST_INTERNAL_VERSION: u32 = 1;

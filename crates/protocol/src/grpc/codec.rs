@@ -1,5 +1,5 @@
-//! The codec of every gRPC service: prost's, but that a request which would take too much memory is refused
-//! before any of it is decoded.
+//! The codec of every gRPC service. It wraps prost, and rejects a request before decoding if it would use too much
+//! memory.
 
 use std::marker::PhantomData;
 
@@ -14,7 +14,7 @@ use super::footprint::{Bounded, footprint};
 /// Bytes of memory that the elements of a request to `Records` may take, beside its own bytes: twelve times the
 /// largest message, of 4 MiB. The most records and headers that a request to produce may have take less.
 pub const RECORDS_MEMORY: usize = 48 << 20;
-/// The same for `Admin`: room for the offsets of 100,000 partitions, or as many names of topics.
+/// The memory limit for `Admin` requests: enough for the offsets of 100,000 partitions, or as many topic names.
 pub const ADMIN_MEMORY: usize = 8 << 20;
 
 /// Encodes `T`, decodes `U`.
@@ -50,7 +50,7 @@ where
     }
 }
 
-/// Decodes `U`, unless it is too much.
+/// Decodes `U` unless it would exceed its memory limit.
 #[derive(Debug)]
 pub struct BoundedDecoder<U> {
     decoder: ProstDecoder<U>,

@@ -1,4 +1,4 @@
-//! What the guard finds wrong with a request.
+//! Request validation errors.
 
 /// Why a request was refused before anything was decoded. Positions count bytes from the start of
 /// the header or of the body, whichever was being read.
@@ -10,7 +10,7 @@ pub enum GuardError {
     /// No API has this key.
     #[error("unknown API key {0}")]
     UnknownApi(i16),
-    /// The API exists, this version of it is not spoken here.
+    /// The API exists, but this version is not supported.
     #[error("version {version} of API {api_key} is not supported")]
     UnsupportedVersion {
         /// Key of the API.

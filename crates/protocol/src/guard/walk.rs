@@ -34,11 +34,11 @@ struct Dialect {
     flexible: bool,
 }
 
-/// A position in foreign bytes that only moves over what is there.
+/// A bounds-checked cursor over untrusted bytes.
 pub(super) struct Walker<'a> {
     bytes: &'a [u8],
     at: usize,
-    /// Elements that may still come.
+    /// The remaining element budget.
     budget: usize,
 }
 

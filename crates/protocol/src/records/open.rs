@@ -1,4 +1,4 @@
-//! Opens compressed batches as streams, within bounds.
+//! Streaming decompression of batches, with size limits.
 
 use std::io::{self, BufReader, Cursor, Read};
 
@@ -6,18 +6,18 @@ use crate::batch::Compression;
 
 use super::snappy;
 
-/// How many bytes a compressed batch may open to.
+/// Limits on the decompressed size of a batch.
 ///
-/// A bound on the ratio alone would refuse honest batches of repetitive records (Zstandard takes a
-/// megabyte of one byte to some hundred), so it holds from a floor on; a bound on the bytes alone
-/// would let every batch cost that much. Nothing is kept of what is opened: the bounds are on CPU.
+/// A ratio limit alone would reject valid batches of repetitive records (Zstandard compresses a megabyte of one byte to
+/// a few hundred bytes), so it applies only above a floor. A byte limit alone would let every batch cost that much.
+/// Decompressed data is not retained, so the limits bound CPU time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenBounds {
-    /// Bytes that every batch may open to.
+    /// The decompressed size that is always allowed.
     pub floor: u64,
-    /// Above the floor: bytes opened for each compressed byte.
+    /// The maximum compression ratio above the floor.
     pub ratio: u64,
-    /// Bytes that no batch may open to more than.
+    /// The absolute maximum decompressed size.
     pub ceiling: u64,
 }
 
@@ -40,7 +40,7 @@ impl OpenBounds {
         ceiling: 256 << 20,
     };
 
-    /// Bytes that `compressed` bytes may open to.
+    /// The maximum decompressed size for `compressed` bytes of input.
     pub(super) fn limit(self, compressed: usize) -> u64 {
         (compressed as u64)
             .saturating_mul(self.ratio)
@@ -55,7 +55,7 @@ pub(super) struct TooMuchOutput {
     pub(super) limit: u64,
 }
 
-/// What lets a stream yield so many bytes and no more.
+/// A reader that yields at most a given number of bytes.
 struct Bounded<R> {
     inner: R,
     left: u64,

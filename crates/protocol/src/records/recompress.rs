@@ -1,4 +1,4 @@
-//! Compresses a batch anew, moving the bytes of its records as they are.
+//! Recompresses a batch without changing the bytes of its records.
 
 use std::io::{self, Read, Write};
 
@@ -11,7 +11,7 @@ use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 pub struct Target {
     /// The codec.
     pub compression: Compression,
-    /// How hard it tries, in the numbers of `compression.gzip.level` and its like; `None`: as it does by itself.
+    /// The compression level, as in `compression.gzip.level` and similar keys. `None` uses the codec's default.
     pub level: Option<i32>,
 }
 
@@ -30,12 +30,12 @@ const ZSTD_LEVEL: i32 = 3;
 /// Where the attributes' low byte stands in a batch.
 const ATTRIBUTES_LOW_AT: usize = 22;
 
-/// Why a batch could not be compressed anew.
+/// Why a batch could not be recompressed.
 #[derive(Debug)]
 pub enum RecompressError {
     /// The result would be larger than the limit.
     TooLarge,
-    /// The records could not be opened.
+    /// The records could not be decompressed.
     Open(io::Error),
 }
 
@@ -115,11 +115,11 @@ fn compress_high(opened: &mut impl Read, out: &mut LimitedVec, level: i32) -> io
     copied.and_then(|()| encoder.finish().1)
 }
 
-/// Grows up to a limit and refuses what is beyond.
+/// A buffer that rejects writes beyond its limit.
 struct LimitedVec {
     bytes: Vec<u8>,
     limit: usize,
-    /// Whether something was refused.
+    /// Whether a write was rejected.
     full: bool,
 }
 
