@@ -6,7 +6,7 @@ use protocol::grpc::v1::InternalHello;
 use protocol::hello::{HelloMismatch, LocalNode};
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use tonic::Status;
-use transport::{Dialer, Impostor, check_caller};
+use transport::{Dialer, NodeIdMismatch, check_caller};
 
 /// The identity of one run of one node.
 #[derive(Debug)]
@@ -26,14 +26,14 @@ pub enum HandshakeError {
     Mismatch(#[from] HelloMismatch),
     /// The greeting is another node's.
     #[error(transparent)]
-    Impostor(#[from] Impostor),
+    NodeIdMismatch(#[from] NodeIdMismatch),
 }
 
 impl From<HandshakeError> for Status {
     fn from(why: HandshakeError) -> Self {
         match why {
             HandshakeError::Mismatch(mismatch) => mismatch.into(),
-            HandshakeError::Impostor(impostor) => impostor.into(),
+            HandshakeError::NodeIdMismatch(impostor) => impostor.into(),
         }
     }
 }

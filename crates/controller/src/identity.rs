@@ -3,7 +3,7 @@
 use protocol::grpc::v1::InternalHello;
 use protocol::hello::{HelloMismatch, LocalNode};
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
-use transport::{Dialer, Impostor, check_caller};
+use transport::{Dialer, NodeIdMismatch, check_caller};
 
 /// The identity of one run of one controller.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ pub enum HandshakeError {
     Mismatch(#[from] HelloMismatch),
     /// The greeting is another node's than the certificate.
     #[error(transparent)]
-    Impostor(#[from] Impostor),
+    NodeIdMismatch(#[from] NodeIdMismatch),
     /// A node that claims this controller's own id.
     #[error(
         "node {0} presents this controller's own node.id; node.id is unique over brokers and controllers"
@@ -92,7 +92,7 @@ pub enum HandshakeError {
 impl From<HandshakeError> for tonic::Status {
     fn from(refused: HandshakeError) -> Self {
         match refused {
-            HandshakeError::Impostor(impostor) => impostor.into(),
+            HandshakeError::NodeIdMismatch(impostor) => impostor.into(),
             refused => Self::failed_precondition(refused.to_string()),
         }
     }

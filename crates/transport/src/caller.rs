@@ -23,7 +23,7 @@ pub enum Membership {
 /// The caller claims a node id that differs from the one in its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the caller says that it is node {said}, and its certificate is node {shown}'s")]
-pub struct Impostor {
+pub struct NodeIdMismatch {
     /// The node id that the caller claims.
     pub said: BrokerId,
     /// The node id in its certificate.
@@ -57,16 +57,16 @@ impl Membership {
 
 /// Validates the current caller's claim to be `node`. A caller without a node certificate passes if the port admitted
 /// it.
-pub fn check_caller(node: BrokerId) -> Result<(), Impostor> {
+pub fn check_caller(node: BrokerId) -> Result<(), NodeIdMismatch> {
     match Membership::of_caller() {
-        Membership::Node(shown) if shown != node => Err(Impostor { said: node, shown }),
+        Membership::Node(shown) if shown != node => Err(NodeIdMismatch { said: node, shown }),
         _ => Ok(()),
     }
 }
 
 /// Avoids FAILED_PRECONDITION, because a controller that receives that status considers the target node dead.
-impl From<Impostor> for Status {
-    fn from(impostor: Impostor) -> Self {
+impl From<NodeIdMismatch> for Status {
+    fn from(impostor: NodeIdMismatch) -> Self {
         Self::unauthenticated(impostor.to_string())
     }
 }
@@ -86,7 +86,7 @@ mod tests {
         let two = Membership::Node(BrokerId(2));
         assert_eq!(says(two, 2), Ok(()));
         let (said, shown) = (BrokerId(1), BrokerId(2));
-        assert_eq!(says(two, 1), Err(Impostor { said, shown }));
+        assert_eq!(says(two, 1), Err(NodeIdMismatch { said, shown }));
         assert_eq!(says(Membership::Plain, 1), Ok(()), "while the port lets it in");
         assert_eq!(check_caller(BrokerId(1)), Ok(()), "within one process");
     }

@@ -26,7 +26,7 @@ mod source;
 mod validation;
 
 pub use authority::{Authority, AuthorityError, Holder, Issued};
-pub use caller::{Impostor, Membership, check_caller};
+pub use caller::{NodeIdMismatch, Membership, check_caller};
 pub use certificate::{Certificate, NODE_URI, UnreadableCertificate};
 pub use client::ClientTls;
 pub use connect_failure::{ConnectFailure, TlsFailure};

@@ -4,7 +4,7 @@ use super::{QuotaEntity, QuotaKey, QuotaName, QuotaSet};
 
 /// Who uses up a limit together.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Sharers {
+pub struct QuotaScope {
     /// All clients of this user, or those of anybody.
     pub user: Option<String>,
     /// Those with this client id, or with any.
@@ -15,7 +15,7 @@ pub struct Sharers {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Limit {
     /// With whom it is shared.
-    pub sharers: Sharers,
+    pub sharers: QuotaScope,
     /// How much a second.
     pub rate: f64,
 }
@@ -55,7 +55,7 @@ pub fn limit(quotas: &QuotaSet, key: QuotaKey, user: &str, client_id: &str) -> O
         };
         let rate = *quotas.get(&entity)?.get(&key)?;
         Some(Limit {
-            sharers: Sharers {
+            sharers: QuotaScope {
                 user: by_user.map(|_| user.to_owned()),
                 client_id: by_client.map(|_| client_id.to_owned()),
             },

@@ -8,6 +8,6 @@ mod windows;
 
 pub use bucket::Bucket;
 pub use entity::{InvalidQuota, QuotaEntity, QuotaKey, QuotaName, QuotaSet};
-pub use limit::{Limit, Sharers, connection_rate, limit};
+pub use limit::{Limit, QuotaScope, connection_rate, limit};
 pub use usage::{Given, Usage};
 pub use windows::{WINDOW, WINDOWS, Windows};

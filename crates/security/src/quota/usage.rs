@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::QuotaKey;
 use super::bucket::Bucket;
-use super::limit::{Limit, Sharers};
+use super::limit::{Limit, QuotaScope};
 use super::windows::{WINDOW, WINDOWS, Windows};
 
 /// The maximum throttle time for the request time quota: one window.
@@ -44,8 +44,8 @@ impl Given {
 /// What was used at a broker. Nothing is noted of clients without a limit.
 #[derive(Debug, Default)]
 pub struct Usage {
-    rates: HashMap<(QuotaKey, Sharers), Windows>,
-    changes: HashMap<Sharers, Bucket>,
+    rates: HashMap<(QuotaKey, QuotaScope), Windows>,
+    changes: HashMap<QuotaScope, Bucket>,
     /// As many accounts may there be before idle ones are looked for.
     room: usize,
 }
@@ -110,7 +110,7 @@ mod tests {
 
     fn limit(user: usize, rate: f64) -> Limit {
         Limit {
-            sharers: Sharers {
+            sharers: QuotaScope {
                 user: Some(user.to_string()),
                 client_id: None,
             },

@@ -3,11 +3,11 @@
 use super::Reason;
 use crate::Secret;
 
-/// What a client is told whose token is refused, as an answer without an error. It then says [`SORRY`].
+/// What a client is told whose token is refused, as an answer without an error. It then says [`FAILURE_ACK`].
 pub(super) const REFUSAL: &[u8] = br#"{"status":"invalid_token"}"#;
 
 /// With this a client accepts a refusal.
-pub(super) const SORRY: &[u8] = b"\x01";
+pub(super) const FAILURE_ACK: &[u8] = b"\x01";
 
 /// `n,[a=authzid],\x01auth=Bearer token\x01…\x01`.
 #[derive(Debug, PartialEq, Eq)]

@@ -128,7 +128,7 @@ impl Exchange {
                     valid_for: None,
                 }))
             }
-            Self::Declined(error) if message == bearer::SORRY => Err(Reason::Token(error)),
+            Self::Declined(error) if message == bearer::FAILURE_ACK => Err(Reason::Token(error)),
             Self::Declined(_) => Err(Reason::Malformed("a refused token is followed by one byte")),
             Self::Asked(_) | Self::Named(_) | Self::Presented { .. } => {
                 Err(Reason::OutOfTurn("a message before the answer to the last one"))
