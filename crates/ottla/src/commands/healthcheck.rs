@@ -37,8 +37,9 @@ pub(crate) struct Healthcheck {
 
 impl Healthcheck {
     fn address(&self) -> &str {
-        let first = || self.bootstrap_server.split(',').next().unwrap_or_default().trim();
-        self.address.as_deref().unwrap_or_else(first)
+        let mut addresses = self.bootstrap_server.split(',').map(str::trim);
+        let first = addresses.find(|address| !address.is_empty());
+        self.address.as_deref().or(first).unwrap_or_default()
     }
 
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {

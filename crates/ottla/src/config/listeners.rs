@@ -65,7 +65,15 @@ impl ProtocolMap {
             })?;
             Ok((name.trim().to_ascii_uppercase(), known))
         });
-        Ok(Self(read.collect::<anyhow::Result<_>>()?))
+        let mut protocols = BTreeMap::new();
+        for entry in read {
+            let (name, protocol) = entry?;
+            let earlier = protocols.insert(name.clone(), protocol);
+            if earlier.is_some_and(|earlier| earlier != protocol) {
+                bail!("{KEY} gives listener {name} two different protocols; remove one of the entries");
+            }
+        }
+        Ok(Self(protocols))
     }
 
     /// The protocol of the listener with this upper-case name. A listener that is not in the map uses its name as the
@@ -104,6 +112,13 @@ mod tests {
                 address: HostPort::new("::1", 19092)
             }
         );
+    }
+
+    #[test]
+    fn a_second_map_entry_cannot_replace_a_protocol() {
+        assert!(ProtocolMap::parse("C:SSL,c:SSL").is_ok());
+        let error = ProtocolMap::parse("C:SASL_SSL,INTERNAL:SSL,c:PLAINTEXT").unwrap_err();
+        assert!(error.to_string().contains("listener C two different"), "{error}");
     }
 
     #[test]

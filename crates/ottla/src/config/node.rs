@@ -600,6 +600,15 @@ mod tests {
         assert_eq!(with(&[plain]).expect("valid"), None);
         assert_eq!(with(&[map]).expect("valid").expect("TLS").step, TlsStep::Require);
         assert_eq!([step("accept"), step("dial")], [TlsStep::Accept, TlsStep::Dial]);
+        let contradiction = [
+            ("security.inter.broker.protocol", "SSL"),
+            (
+                "listener.security.protocol.map",
+                "INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
+            ),
+        ];
+        let error = format!("{:#}", with(&contradiction).expect_err("SSL is not applied"));
+        assert!(error.contains("would have no effect"), "{error}");
         let by_protocol = with(&[("security.inter.broker.protocol", "SSL")]).expect("valid");
         assert!(by_protocol.is_some());
         for (key, value) in [

@@ -61,8 +61,25 @@ fn resolve_with(
         .filter(|name| !name.is_empty())
         .map(|name| Ok((name.to_owned(), Provider::new(name, &settings)?)))
         .collect::<anyhow::Result<BTreeMap<_, _>>>()?;
+    // An allow-list under a misspelt name would leave the real provider unrestricted. Settings of a provider that has a
+    // class and is merely not listed are harmless.
+    for key in settings.keys() {
+        if let Some((name, _)) = key[PREFIX.len()..].split_once(".param.") {
+            ensure!(
+                settings.contains_key(&format!("{PREFIX}{name}.class")),
+                "{key} configures no provider: {PREFIX}{name}.class is not set. Check the provider's name"
+            );
+        }
+    }
     let mut resolved = BTreeSet::new();
     for (key, value) in values {
+        let unclosed = value.rsplit('}').next().unwrap_or_default();
+        if let Some(name) = providers
+            .keys()
+            .find(|name| unclosed.contains(&format!("${{{name}:")))
+        {
+            bail!("a placeholder of provider {name:?} in {key} has no closing brace; add it");
+        }
         let replaced = substitute(value, |name, path, variable| {
             let provider = providers.get(name).with_context(|| {
                 format!(
@@ -286,6 +303,13 @@ mod tests {
     }
 
     #[test]
+    fn an_allow_list_under_a_misspelt_name_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let error = resolve(dir.path(), "x", &[("File.param.allowed.paths", "/etc")]).unwrap_err();
+        assert!(error.contains("configures no provider"), "{error}");
+    }
+
+    #[test]
     fn whatever_cannot_be_resolved_or_is_not_allowed_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let allowed = dir.path().join("allowed");
@@ -299,6 +323,7 @@ mod tests {
             ("${file:DIR/inside:other}", "has no key \"other\""),
             ("${file:DIR/../outside:k}", "allowed.paths"),
             ("${file:k}", "has no path"),
+            ("${file:DIR/inside:k", "no closing brace"),
             ("${dir:DIR:link}", "allowed.paths"),
             ("${dir:DIR:../outside}", "not a file name"),
             ("${env:APP_UNSET}", "is not set"),

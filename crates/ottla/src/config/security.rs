@@ -69,6 +69,13 @@ pub(super) fn node_tls(
     let mut found = None;
     for name in listeners {
         let protocol = protocols.of(name, otherwise);
+        // Kafka applies this key to the brokers' listener only. Here both internal listeners have the same protocol.
+        ensure!(
+            protocol != SecurityProtocol::Plaintext || otherwise == SecurityProtocol::Plaintext,
+            "security.inter.broker.protocol={} would have no effect, because listener.security.protocol.map makes the \
+             internal listener {name} PLAINTEXT. Map {name} to SSL, or remove the key",
+            otherwise.name()
+        );
         let of_one = match protocol {
             SecurityProtocol::Plaintext => None,
             SecurityProtocol::Ssl => {

@@ -135,6 +135,9 @@ pub(super) fn reject_unmapped_listeners(values: &Values) -> anyhow::Result<()> {
                 && SecurityProtocol::from_name(&name).is_none();
             is_spare && !protocol.trim().eq_ignore_ascii_case("PLAINTEXT")
         });
+    let has_shared_keys = values
+        .keys()
+        .any(|key| key.starts_with("ssl.") || key.starts_with("sasl."));
     let protects_nodes = values
         .get("security.inter.broker.protocol")
         .is_some_and(|protocol| protocol.trim() != "PLAINTEXT");
@@ -148,7 +151,7 @@ pub(super) fn reject_unmapped_listeners(values: &Values) -> anyhow::Result<()> {
         let is_suspect = if internal.contains(name) {
             has_own_keys && !protects_nodes
         } else {
-            has_own_keys || has_spare_entry
+            has_own_keys || has_spare_entry || has_shared_keys
         };
         ensure!(
             !is_suspect,
@@ -206,6 +209,8 @@ mod tests {
         assert!(check((PROTOCOL_MAP, "EXTERNAL:SSL")).is_ok());
         assert!(check((PROTOCOL_MAP, "INTERNAL:SSL,CONTROLLER:SSL,SSL:SSL")).is_ok());
         assert!(check((PROTOCOL_MAP, "EXTERN:SSL")).is_err());
+        assert!(check(("sasl.enabled.mechanisms", "PLAIN")).is_err());
+        assert!(check(("ssl.keystore.location", "broker.pem")).is_err());
         assert!(check(("listener.name.external.ssl.client.auth", "required")).is_err());
         assert!(check(("listener.name.internal.ssl.keystore.location", "node.pem")).is_err());
     }

@@ -20,7 +20,12 @@ use crate::config::NodeConfig;
 /// Runs the node until a signal arrives or the node stops. The exit code is 0 after a clean shutdown.
 pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
     for key in &node.properties.without_effect {
-        tracing::warn!(key, "this Kafka configuration key has no effect in Ottla");
+        let hint = if key.starts_with("listener.name.") {
+            "; check the listener's name"
+        } else {
+            ""
+        };
+        tracing::warn!(key, "this Kafka configuration key has no effect in Ottla{hint}");
     }
     for variable in &node.properties.strange_variables {
         tracing::warn!(variable, "this environment variable matches no configuration key");
