@@ -15,6 +15,17 @@ pub(crate) fn printable(text: &str) -> String {
     INVISIBLE.replace_all(text, escape).into_owned()
 }
 
+/// A record for a terminal. Its tabs and line breaks stay, and other such characters are escaped.
+pub(crate) fn printable_record(bytes: &[u8]) -> String {
+    let escape = |found: &Captures<'_>| match &found[0] {
+        kept @ ("\t" | "\n") => kept.to_owned(),
+        other => other.escape_default().to_string(),
+    };
+    INVISIBLE
+        .replace_all(&String::from_utf8_lossy(bytes), escape)
+        .into_owned()
+}
+
 /// Indented JSON in which such characters are `\u` escapes. `serde_json` itself escapes only those below U+0020.
 pub(crate) fn printable_json(value: &serde_json::Value) -> String {
     let escape = |found: &Captures<'_>| match &found[0] {
@@ -61,6 +72,14 @@ pub(crate) use {eprint_line, print_line};
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_record_keeps_its_layout_and_loses_its_control_sequences() {
+        assert_eq!(
+            printable_record(b"k\tv\x1b[2J\r\n\xff"),
+            "k\tv\\u{1b}[2J\\r\n\u{fffd}"
+        );
+    }
 
     #[test]
     fn escaped_json_has_the_same_value() {

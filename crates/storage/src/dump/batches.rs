@@ -185,12 +185,14 @@ fn size_of(part: Option<&[u8]>) -> i64 {
     part.map_or(-1, |part| part.len() as i64)
 }
 
-/// Bytes as text of one line: a record may hold anything, a terminal should not be told everything.
+/// Bytes as one line of text. Control characters, direction marks and line separators are escaped.
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes)
         .chars()
         .flat_map(|c| {
-            let escaped = c.is_control().then(|| c.escape_default());
+            let is_invisible = c.is_control()
+                || matches!(c, '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}');
+            let escaped = is_invisible.then(|| c.escape_default());
             let plain = escaped.is_none().then_some(c);
             escaped.into_iter().flatten().chain(plain)
         })

@@ -25,7 +25,7 @@ use rdkafka::{
 };
 
 use super::{lines::LineFormat, token};
-use crate::printable::eprint_line;
+use crate::printable::{eprint_line, printable_record};
 
 /// Whether and when offsets are committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,6 +113,9 @@ impl PrintingContext {
             message.key(),
             message.payload().unwrap_or_default(),
         );
+        if printed.to_terminal {
+            line = printable_record(&line).into_bytes();
+        }
         line.push(b'\n');
         let written = printed.out.write_all(&line);
         printed.line = line;
