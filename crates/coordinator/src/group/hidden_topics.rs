@@ -8,9 +8,9 @@ use crate::wire::Writer;
 
 /// Rewrites the members' subscriptions and assignments without the topics that are not `visible`.
 ///
-/// A group without such topics is left as it is. Otherwise all assignors' user data is dropped too, because sticky assignors
-/// keep topic names there. Groups of other protocol types are opaque and are left as they are.
-pub fn hide_topics(group: &mut DescribedGroup, visible: impl Fn(&str) -> bool) {
+/// Sticky assignors keep topic names in their user data, also of earlier subscriptions. It is kept only if the caller
+/// `may_see_user_data` and no topic is hidden. Groups of other protocol types are opaque and are left as they are.
+pub fn hide_topics(group: &mut DescribedGroup, may_see_user_data: bool, visible: impl Fn(&str) -> bool) {
     if &*group.protocol_type != CONSUMER {
         return;
     }
@@ -24,14 +24,19 @@ pub fn hide_topics(group: &mut DescribedGroup, visible: impl Fn(&str) -> bool) {
         let with_partitions = subscription.owned.keys().chain(assigned.keys());
         subscription.topics.iter().chain(with_partitions)
     });
-    if topics.all(|topic| visible(topic)) {
+    if may_see_user_data && topics.all(|topic| visible(topic)) {
         return;
     }
     for (member, (mut subscription, mut assigned)) in group.members.iter_mut().zip(members) {
         subscription.topics.retain(|topic| visible(topic));
         assigned.retain(|topic, _| visible(topic));
-        member.member_metadata = Subscription::write(&subscription.topics);
-        member.member_assignment = write_assignment(&assigned);
+        // Both are empty during a rebalance.
+        if !member.member_metadata.is_empty() {
+            member.member_metadata = Subscription::write(&subscription.topics);
+        }
+        if !member.member_assignment.is_empty() {
+            member.member_assignment = write_assignment(&assigned);
+        }
     }
 }
 
@@ -72,11 +77,22 @@ mod tests {
     }
 
     #[test]
+    fn user_data_is_dropped_although_every_subscribed_topic_is_visible() {
+        let mut described = group(&["orders"]);
+        let sticky = Bytes::from_static(b"\0\0\0\0\0\x01\0\x06orders\0\0\0\x07payroll");
+        described.members[0].member_metadata = sticky.clone();
+        hide_topics(&mut described, true, |_| true);
+        assert_eq!(described.members[0].member_metadata, sticky);
+        hide_topics(&mut described, false, |_| true);
+        assert_eq!(described, group(&["orders"]));
+    }
+
+    #[test]
     fn hidden_topics_are_removed_and_the_others_stay() {
         let mut described = group(&["orders", "payroll"]);
-        hide_topics(&mut described, |_| true);
+        hide_topics(&mut described, true, |_| true);
         assert_eq!(described, group(&["orders", "payroll"]));
-        hide_topics(&mut described, |topic| topic == "orders");
+        hide_topics(&mut described, true, |topic| topic == "orders");
         assert_eq!(described, group(&["orders"]));
     }
 }

@@ -36,7 +36,7 @@ async fn handle(request: Request, message: ConsumerGroupDescribeRequest) -> Cons
             let topics = &mut member.subscribed_topic_names;
             topics.retain(|topic| view.may_with_topic(topic, Operation::Describe));
             let pattern = &mut member.subscribed_topic_regex;
-            pattern.take_if(|pattern| !request.service.may_see_pattern(pattern));
+            pattern.take_if(|_| !view.may_see_opaque_subscriptions());
         }
         let operations = authorized_operations::of_group(&view, &group.group_id, requested, group.error_code);
         group.with_authorized_operations(operations)

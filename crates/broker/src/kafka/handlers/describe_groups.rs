@@ -32,7 +32,7 @@ async fn handle(request: Request, message: DescribeGroupsRequest) -> DescribeGro
         };
         let view = request.service.view();
         if request.service.has_authorizer() {
-            hide_topics(&mut group, |topic| {
+            hide_topics(&mut group, view.may_see_opaque_subscriptions(), |topic| {
                 view.may_with_topic(topic, Operation::Describe)
             });
         }

@@ -26,7 +26,7 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
     AdminDeleteGroupsRequest, AdminDeleteGroupsResponse, AdminGroupResult, AssignedTopic,
-    DescribeGroupRequest, DescribeGroupResponse, GroupMember, KafkaError, ResetGroupOffsetsRequest,
+    DescribeGroupRequest, DescribeGroupResponse, KafkaError, ResetGroupOffsetsRequest,
     ResetGroupOffsetsResponse,
 };
 use security::acl::Operation;
@@ -133,23 +133,15 @@ impl Service {
         // The coordinator has told this broker everything.
         let view = self.view();
         let visible = |topic: &str| view.may_with_topic(topic, Operation::Describe);
-        let offsets = described.offsets.len();
         described.offsets.retain(|offset| visible(&offset.topic));
-        let mut hides_topics = described.offsets.len() < offsets;
+        let shows_patterns = view.may_see_opaque_subscriptions();
         for member in &mut described.members {
-            let count = |member: &GroupMember| {
-                member.assignment.len() + member.target_assignment.len() + member.subscribed_topics.len()
-            };
-            let before = count(member);
             member.assignment.retain(|assigned| visible(&assigned.topic));
             member
                 .target_assignment
                 .retain(|assigned| visible(&assigned.topic));
             member.subscribed_topics.retain(|topic| visible(topic));
-            hides_topics |= count(member) < before;
-        }
-        for member in &mut described.members {
-            if hides_topics || !self.may_see_pattern(&member.subscribed_regex) {
+            if !shows_patterns {
                 member.subscribed_regex.clear();
             }
         }
@@ -200,19 +192,6 @@ impl Service {
         self.administer(Reset(request), reach).await
     }
 
-    /// Whether the caller may read a member's subscription pattern. A pattern can spell out a topic's name, also before any
-    /// partition of it is assigned, so the caller must be allowed to describe the literal text that it starts with.
-    pub(crate) fn may_see_pattern(&self, pattern: &str) -> bool {
-        let view = self.view();
-        let starts_visible = |alternative: &str| {
-            let text = alternative.trim_start_matches(['^', '(']).replace("\\.", ".");
-            let mut literal = text.split(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c));
-            let prefix = literal.next().unwrap_or_default().trim_end_matches('.');
-            view.may_with_topic(prefix, Operation::Describe)
-        };
-        view.may_with_cluster(Operation::Describe) || pattern.split('|').all(starts_visible)
-    }
-
     /// Deletes groups that have no members.
     pub(crate) async fn delete_groups(
         &self,
@@ -234,6 +213,14 @@ impl Service {
             group_id: group,
             ..deleted
         }
+    }
+}
+
+impl View {
+    /// Whether the caller may read members' subscription patterns and their assignors' user data. Both can spell out the
+    /// names of topics, and cannot be checked topic by topic.
+    pub(crate) fn may_see_opaque_subscriptions(&self) -> bool {
+        self.may_with_cluster(Operation::Describe)
     }
 }
 
