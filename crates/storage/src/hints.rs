@@ -42,7 +42,7 @@ impl HintStore {
         match panic::catch_unwind(|| Self::open_existing(path)).unwrap_or(Err(HintError::Panicked)) {
             Ok(Some(store)) => return Ok(store),
             Ok(None) => {
-                tracing::info!(path = %path.display(), "the hint store has another format; recreating it")
+                tracing::info!(path = %path.display(), "the hint store has another format; recreating it");
             }
             Err(error) => tracing::warn!(path = %path.display(), %error, "hint store begun anew"),
         }

@@ -16,7 +16,8 @@ impl TransactionShard {
     pub fn loaded(&mut self, now: Now) {
         for (id, transaction) in &self.transactions {
             if transaction.status == Status::Ongoing {
-                let timeout_ms = i64::from(transaction.timeout_ms);
+                // A damaged record can hold a negative timeout.
+                let timeout_ms = i64::from(transaction.timeout_ms).max(0);
                 let begun = now.deletion_ms.zip(transaction.started_ms);
                 let passed = begun.map_or(0, |(now_ms, started_ms)| now_ms.saturating_sub(started_ms));
                 let left = timeout_ms - passed.clamp(0, timeout_ms);

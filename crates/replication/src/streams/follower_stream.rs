@@ -227,7 +227,7 @@ impl LaneTask {
                 .state
                 .on_appended(partition, generation, bytes, appended, now),
             Event::CompletedWork(CompletedWork::Repaired { partition, repaired }) => {
-                self.state.on_repaired(partition, repaired, now)
+                self.state.on_repaired(partition, repaired, now);
             }
             Event::ChangedPartitions => {
                 for partition in self.moved.take() {
