@@ -68,8 +68,11 @@ pub enum CertificateProblem {
         /// The file, or the configuration key.
         trust_store: String,
     },
-    /// The previous key store had the intermediate certificate.
-    #[error("comes without the certificate of its issuer {0:?}: append that intermediate certificate")]
+    /// The previous key store had its certificate's issuer, and this one does not.
+    #[error(
+        "is not signed by any certificate in its key store: append the certificate of its issuer {0:?} that the CA delivered \
+         with it, since an earlier one of that name may have another key"
+    )]
     MissingIntermediate(String),
     /// The distinguished name has changed.
     #[error(

@@ -9,7 +9,7 @@ use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_na
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use security::tls::Renewal;
-use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
+use x509_parser::prelude::{FromDer, X509Certificate, X509Error, X509Version};
 
 use crate::material::{TlsError, provider};
 use crate::source::Source;
@@ -136,8 +136,16 @@ impl Stores {
         now: i64,
     ) -> Result<(), CertificateProblem> {
         let leaf = &self.chain[0];
-        let is_intermediate = |other: &CertificateDer<'_>| is_issuer(other, leaf) && !is_issuer(other, other);
-        if old.chain[1..].iter().any(is_intermediate) && !self.chain[1..].iter().any(is_intermediate) {
+        let had_issuer = old.chain[1..].iter().any(|other| is_issuer(other, &old.chain[0]));
+        // Clients have the root themselves, so a key store may leave it out.
+        let known = self.trusted.iter().chain(&old.chain[1..]);
+        let roots = known.filter(|other| is_issuer(other, other));
+        if had_issuer
+            && !self.chain[1..]
+                .iter()
+                .chain(roots)
+                .any(|other| has_signed(other, leaf))
+        {
             return Err(CertificateProblem::MissingIntermediate(issuer(leaf)));
         }
         let while_valid = now.min(old.certificate.not_after);
@@ -214,6 +222,17 @@ pub(crate) fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
 pub(crate) fn is_issuer(candidate: &[u8], certificate: &[u8]) -> bool {
     let both = parse(candidate).zip(parse(certificate));
     both.is_some_and(|(candidate, certificate)| candidate.subject().as_raw() == certificate.issuer().as_raw())
+}
+
+/// Whether `candidate` is the issuer by name and by key. The name alone counts if the signature algorithm is not supported here,
+/// because clients may support it.
+fn has_signed(candidate: &[u8], certificate: &[u8]) -> bool {
+    let both = parse(candidate).zip(parse(certificate));
+    is_issuer(candidate, certificate)
+        && both.is_some_and(|(candidate, certificate)| {
+            let verified = certificate.verify_signature(Some(candidate.public_key()));
+            matches!(verified, Ok(()) | Err(X509Error::SignatureUnsupportedAlgorithm))
+        })
 }
 
 pub(crate) fn check_version(der: &[u8]) -> Result<(), CertificateProblem> {

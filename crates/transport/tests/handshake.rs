@@ -405,3 +405,63 @@ fn a_renewal_keeps_its_intermediate_certificate_and_its_usage() {
     write(ExtendedKeyUsagePurpose::ServerAuth, &intermediate);
     assert!(matches!(server.renew(), Renewed::Yes));
 }
+
+#[test]
+fn a_renewal_needs_the_certificate_whose_key_signed_it() {
+    use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+
+    let ca = |name: &str, parent: Option<&Issuer<'_, KeyPair>>| {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().expect("a key"));
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let certificate = match parent {
+            Some(parent) => params.signed_by(&key, parent),
+            None => params.self_signed(&key),
+        };
+        (certificate.expect("signed").pem(), Issuer::new(params, key))
+    };
+    let (root_pem, root) = ca("root", None);
+    let [(old_pem, old), (next_pem, next), (rekeyed_pem, rekeyed)] =
+        ["first", "second", "first"].map(|name| ca(name, Some(&root)));
+    let files = Files::new();
+    let keys = files.path("server");
+    let write = |issuer: &Issuer<'_, KeyPair>, chain: &str| {
+        let leaf = CertificateParams::new(["localhost".to_owned()]).expect("a name");
+        let key = KeyPair::generate().expect("a key");
+        let certificate = leaf.signed_by(&key, issuer).expect("signed").pem();
+        fs::write(&keys, key.serialize_pem() + &certificate + chain).expect("written");
+    };
+    write(&old, &old_pem);
+    let mut settings = files.settings(&keys, ClientAuth::None);
+    settings.trust = None;
+    let server = ServerTls::new(settings).expect("good files");
+    for (issuer, chain, name) in [
+        (&next, old_pem.as_str(), "CN=second"),
+        (&next, "", "CN=second"),
+        (&rekeyed, old_pem.as_str(), "CN=first"),
+    ] {
+        write(issuer, chain);
+        let message = rejection(server.renew());
+        for part in ["server.pem", "serial", name, "append"] {
+            assert!(message.contains(part), "{message}");
+        }
+    }
+    // The last leaf needs no chain: the previous key store had its root.
+    for (issuer, chain) in [
+        (&rekeyed, rekeyed_pem),
+        (&next, next_pem + &root_pem),
+        (&root, String::new()),
+    ] {
+        write(issuer, &chain);
+        assert!(matches!(server.renew(), Renewed::Yes));
+    }
+
+    fs::write(files.path("ca"), root_pem).expect("written");
+    write(&old, &old_pem);
+    let server = files.server(&keys, ClientAuth::Required);
+    write(&root, "");
+    assert!(
+        matches!(server.renew(), Renewed::Yes),
+        "its root is in the trust store"
+    );
+}
