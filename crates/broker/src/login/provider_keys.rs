@@ -161,6 +161,12 @@ async fn refresh<F: Future<Output = Result<KeySet, NoKeys>>>(
                 pause = period;
                 Arc::new(keys)
             }
+            // A well-formed set without a usable key withdraws all earlier keys.
+            Err(NoKeys::Invalid(error @ InvalidKeys::NoKey)) => {
+                warn!(url, %error, "all tokens are rejected until the identity provider publishes a key");
+                pause = period.min(RETRY_AFTER);
+                Arc::default()
+            }
             Err(error) => {
                 warn!(url, %error, "the keys of the identity provider cannot be read; the previous keys stay in use");
                 pause = period.clamp(AGAIN_AFTER, RETRY_AFTER);
@@ -215,6 +221,19 @@ mod tests {
         std::fs::write(&file, KEYS).expect("written");
         tokio::time::sleep(2 * RETRY_AFTER).await;
         assert_eq!(keys.current().len(), 1, "a withdrawn key goes without any login");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_set_without_usable_keys_withdraws_all_keys() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, KEYS).expect("written");
+        let keys = ProviderKeys::new(&settings(&format!("file:{}", file.path().display()))).expect("a key");
+        let only_secret = r#"{"keys": [{"kty": "oct"}]}"#;
+        for (json, expected) in [(r#"{"keys": []}"#, 0), (KEYS, 1), (only_secret, 0)] {
+            std::fs::write(&file, json).expect("written");
+            tokio::time::advance(AGAIN_AFTER).await;
+            assert_eq!(keys.newest().await.len(), expected, "{json}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

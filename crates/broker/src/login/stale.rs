@@ -49,6 +49,18 @@ impl From<StaleMetadata> for Status {
     }
 }
 
+/// The response to a failed login while the metadata is stale. Being a super user would not help this caller.
+pub(super) fn unverifiable_login(images: &ImageStore) -> Status {
+    Status::unavailable(if images.current().offset.is_none() {
+        "this broker has had no contact with the controllers since it started, so it knows none of the cluster's users: check \
+         that a majority of the controllers is running and reachable, use another broker, or log in with a certificate, a \
+         token or a user of plain.sasl.jaas.config"
+    } else {
+        "the login failed, but this broker has no contact with the controllers, so its users may be out of date: check the \
+         credentials, retry, or use another broker"
+    })
+}
+
 /// The check for one listener.
 #[derive(Clone, Debug)]
 pub(crate) struct StaleGuard {
@@ -134,7 +146,9 @@ async fn guard(State(guard): State<StaleGuard>, request: Request, next: Next) ->
 mod tests {
     use std::time::Duration;
 
+    use protocol::Offset;
     use security::acl::WithoutAcl;
+    use tokio::time::Instant;
 
     use super::*;
 
@@ -174,18 +188,33 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_restarted_broker_names_logins_that_work_without_metadata() {
+        let status = unverifiable_login(&ImageStore::new());
+        let message = status.message();
+        assert_eq!(status.code(), tonic::Code::Unavailable);
+        assert!(
+            message.contains("plain.sasl.jaas.config") && !message.contains("super user"),
+            "{message}"
+        );
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_failover_within_the_session_timeout_is_not_noticed() {
         let (guard, app, timeout) = (guard(true, true), Principal::user("app"), Duration::from_secs(3));
         assert_eq!(guard.check(&app), Err(StaleMetadata), "no metadata yet");
+        let mut image = metadata::ClusterImage::default();
+        image.offset = Some(Offset::ZERO);
+        guard.images.publish(Arc::new(image));
+        let confirm = || guard.images.confirm(Offset::ZERO, Instant::now() + timeout);
         for _ in 0..2 {
-            guard.images.confirm(timeout);
+            confirm();
             tokio::time::advance(Duration::from_secs(2)).await;
             assert_eq!(guard.check(&app), Ok(()));
         }
         guard.images.until_stale().await;
         assert_eq!(guard.check_login(), Err(StaleMetadata));
-        guard.images.confirm(timeout);
+        confirm();
         assert_eq!(guard.check(&app), Ok(()));
     }
 }

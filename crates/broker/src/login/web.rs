@@ -23,8 +23,9 @@ use tonic::Status;
 
 use super::expiry::Evidence;
 use super::scram_exchanges::ScramExchanges;
+use super::stale::unverifiable_login;
 use super::verifier::nonce;
-use super::{StaleMetadata, Verifier, interrupt};
+use super::{Verifier, interrupt};
 use crate::complaints::LogRateLimiter;
 use crate::metric_names;
 
@@ -258,7 +259,7 @@ impl HttpAuthenticator {
             && settings.uses_cluster_users()
             && self.verifier.images().is_stale()
         {
-            return interrupt::rejection(headers, StaleMetadata.into());
+            return interrupt::rejection(headers, unverifiable_login(self.verifier.images()));
         }
         let mut response = unauthenticated(headers);
         let names: Vec<&str> = settings.mechanisms.iter().map(|known| known.name()).collect();
@@ -269,6 +270,13 @@ impl HttpAuthenticator {
                 "www-authenticate",
                 "Basic realm=\"ottla\", charset=\"UTF-8\"",
             );
+        }
+        // After Basic, because some clients read only the first challenge.
+        for mechanism in &settings.mechanisms {
+            if let Mechanism::Scram(scram) = mechanism {
+                let challenge = format!("{} realm=\"ottla\"", scram.name());
+                add_header(&mut response, "www-authenticate", &challenge);
+            }
         }
         if settings.mechanisms.contains(&Mechanism::OAuthBearer) {
             add_header(&mut response, "www-authenticate", "Bearer realm=\"ottla\"");

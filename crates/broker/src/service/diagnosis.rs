@@ -26,6 +26,7 @@ impl Service {
         });
         let mechanisms = listener.sasl.iter().flat_map(|sasl| &sasl.mechanisms);
         Ok(DescribeListenerResponse {
+            stale_metadata: self.broker(Grant::FREE).images.is_stale(),
             broker_id: self.broker_id().get(),
             cluster_id: image
                 .cluster_id

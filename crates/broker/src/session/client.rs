@@ -315,6 +315,7 @@ impl Client {
             Ok(active) => active,
             Err(error) => return Attempt::NotFound(error),
         };
+        let opened = Instant::now();
         let (outbound, inbound) = match self.open(&active).await {
             Ok(stream) => stream,
             Err(end) => {
@@ -325,7 +326,7 @@ impl Client {
                 };
             }
         };
-        let (end, after_registration) = self.converse(&active, outbound, inbound).await;
+        let (end, after_registration) = self.converse(&active, opened, outbound, inbound).await;
         if !matches!(end, SessionEnd::Fenced | SessionEnd::VouchedFor) {
             self.locator.forget(&active);
         }
@@ -415,10 +416,11 @@ impl Client {
     }
 
     /// Runs one session until it ends, receiving messages and sending heartbeats. Also returns whether the broker
-    /// registered.
+    /// registered. `opened` precedes the sending of the registration.
     async fn converse(
         &mut self,
         active: &ActiveController,
+        opened: Instant,
         outbound: mpsc::Sender<BrokerMessage>,
         mut inbound: Streaming<ControllerMessage>,
     ) -> (SessionEnd, bool) {
@@ -431,8 +433,6 @@ impl Client {
         // Every heartbeat gets a response, so silence means that the controller is down or unreachable.
         let silence = (self.timings.timeout / 2).max(self.timings.heartbeat * 2);
         let mut heard = Instant::now();
-        // After a pause of this process, responses that have waited in the socket do not confirm the image.
-        let mut confirms_from = heard;
         // The reported voters, held back until the quorum is verified.
         let mut voters: Option<Vec<QuorumVoter>> = None;
         let mut sizes = ReportedSizes::default();
@@ -452,9 +452,6 @@ impl Client {
                     return (end, conversation.epoch().is_some());
                 }
                 message = inbound.message() => {
-                    if heard.elapsed() > self.timings.timeout {
-                        confirms_from = Instant::now() + self.timings.heartbeat;
-                    }
                     heard = Instant::now();
                     let step = match message {
                         Ok(Some(message)) => conversation.on_message(message),
@@ -502,12 +499,12 @@ impl Client {
                             if !state.fenced {
                                 self.images.note_contact(self.timings);
                             }
-                            // After a gap, the broker must first apply what it has missed.
-                            let is_current = state.caught_up || !(state.fenced || self.images.is_stale());
-                            if is_current && heard >= confirms_from {
-                                self.images.confirm(self.timings.timeout);
+                            // A controller that may have been deposed sends only states that say "fenced".
+                            if conversation.is_trusted() && (state.caught_up || !state.fenced) {
+                                let until = heartbeat_sent(&state, opened, heard) + self.timings.timeout;
+                                self.images.confirm(Offset(state.committed_offset), until);
                             }
-                            note_state(&self.standing, &state);
+                            note_state(&self.standing, &state, self.images.is_stale());
                             false
                         }
                     }
@@ -525,6 +522,7 @@ impl Client {
                     message: Some(FromBroker::Heartbeat(Heartbeat {
                         broker_epoch: epoch.get(),
                         applied_offset,
+                        sent_after_ms: opened.elapsed().as_millis() as u64,
                         wall_clock_ms: self.standing.consumer.wall_clock_ms(),
                         recovered: self
                             .standing
@@ -578,10 +576,18 @@ fn offer_image(standing: &SessionState, images: &ImageStore, conversation: &Sess
     }
 }
 
-fn note_state(standing: &SessionState, state: &BrokerState) {
+/// When the broker sent the heartbeat that `state` responds to. An older controller does not say, but its cluster has no ACLs or
+/// users either, so the arrival time is used.
+fn heartbeat_sent(state: &BrokerState, opened: Instant, arrived: Instant) -> Instant {
+    let after = state.heartbeat_sent_after_ms.map(Duration::from_millis);
+    after.map_or(arrived, |after| opened + after.min(arrived - opened))
+}
+
+fn note_state(standing: &SessionState, state: &BrokerState, is_stale: bool) {
     standing.consumer.hear_cluster_clock(state.cluster_clock_ms);
     standing.status.send_modify(|status| {
-        status.caught_up = state.caught_up;
+        // A state can overtake the entries that it counts. The broker must not become ready while it would reject clients.
+        status.caught_up = state.caught_up && (status.caught_up || !is_stale);
         status.unfenced = !state.fenced;
         status.may_shut_down = state.may_shut_down;
     });

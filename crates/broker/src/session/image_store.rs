@@ -1,17 +1,19 @@
 //! Where the broker keeps its current view of the cluster: read without waiting, awaited by offset.
 
 mod contact;
+mod freshness;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use metadata::ClusterImage;
+use parking_lot::Mutex;
 use protocol::Offset;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::contact::Contact;
+use self::freshness::Freshness;
 use super::SessionTimings;
 
 /// The broker's image of the cluster. A clone is a handle to the same image.
@@ -24,7 +26,8 @@ pub struct ImageStore {
     published: Arc<watch::Sender<Arc<ClusterImage>>>,
     received: Arc<watch::Sender<Arc<ClusterImage>>>,
     contact: Arc<ArcSwapOption<Contact>>,
-    /// When the image becomes stale; `None` until a controller has confirmed one.
+    freshness: Arc<Mutex<Freshness>>,
+    /// When the image becomes stale: the result of `freshness`, which requests read without a lock.
     stale_at: Arc<ArcSwapOption<Instant>>,
 }
 
@@ -53,6 +56,7 @@ impl ImageStore {
             published: Arc::new(watch::Sender::new(Arc::clone(&image))),
             received: Arc::new(watch::Sender::new(image)),
             contact: Arc::default(),
+            freshness: Arc::default(),
             stale_at: Arc::default(),
         }
     }
@@ -119,12 +123,18 @@ impl ImageStore {
         self.contact.store(Some(Arc::new(renewed)));
     }
 
-    /// Notes that a controller is keeping the image up to date. It becomes stale unless that is confirmed within `timeout`.
-    pub(crate) fn confirm(&self, timeout: Duration) {
-        self.stale_at.store(Some(Arc::new(Instant::now() + timeout)));
+    /// Notes a controller's committed offset. Once the ACLs and users at that offset are in effect, the image is fresh `until` then.
+    pub(crate) fn confirm(&self, committed: Offset, until: Instant) {
+        self.update_freshness(|freshness| freshness.on_response(committed, until, Instant::now()));
     }
 
-    /// Whether changes may have been committed for longer than the session timeout without reaching this broker.
+    fn update_freshness(&self, change: impl FnOnce(&mut Freshness)) {
+        let mut freshness = self.freshness.lock();
+        change(&mut freshness);
+        self.stale_at.store(freshness.until().map(Arc::new));
+    }
+
+    /// Whether a change of ACLs or users may have been committed more than a session timeout ago without being in effect here.
     pub(crate) fn is_stale(&self) -> bool {
         self.fresh_until().is_none()
     }
@@ -149,6 +159,9 @@ impl ImageStore {
         self.received.send_if_modified(|received| {
             let is_newer = image.offset >= received.offset;
             if is_newer {
+                let changes_access =
+                    image.acls != received.acls || image.scram_credentials != received.scram_credentials;
+                self.update_freshness(|freshness| freshness.on_received(image.offset, changes_access));
                 *received = Arc::clone(image);
             }
             is_newer
@@ -159,12 +172,15 @@ impl ImageStore {
     pub fn publish(&self, image: Arc<ClusterImage>) {
         self.receive(&image);
         self.current.store(Arc::clone(&image));
+        self.update_freshness(|freshness| freshness.on_applied(image.offset));
         self.published.send_replace(image);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn image_at(offset: i64) -> Arc<ClusterImage> {

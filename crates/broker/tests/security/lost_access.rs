@@ -13,8 +13,9 @@ use protocol::grpc::v1::controller_message::Message;
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::records_client::RecordsClient;
 use protocol::grpc::v1::{
-    CommittedEntries, CommittedEntry, FetchPartition, FetchRequest, FetchResponse, ListBrokersRequest,
-    MetadataEntry, MetadataRecord, PartitionRecord, TopicRecord, fetch_partition::Start,
+    BrokerState, CommittedEntries, CommittedEntry, DescribeListenerRequest, FetchPartition, FetchRequest,
+    FetchResponse, ListBrokersRequest, MetadataEntry, MetadataRecord, PartitionRecord, TopicRecord,
+    fetch_partition::Start,
 };
 use security::acl::{Authorizer, WithoutAcl};
 use security::scram::http::{AUTHENTICATION_INFO, Parameters};
@@ -172,6 +173,63 @@ async fn a_broker_without_controllers_serves_only_the_diagnosis_of_super_users()
         .expect("a super user");
 }
 
+#[tokio::test]
+async fn a_delayed_heartbeat_response_does_not_extend_access() {
+    let session_timeout = Duration::from_secs(3000);
+    let mut cluster = Cluster::start_with(settings(), topic(), |config| {
+        config.session_timeout = session_timeout;
+    })
+    .await;
+    let open = cluster.open;
+    let is_stale = async || {
+        let mut admin = AdminClient::new(channel(open));
+        let listener = admin.describe_listener(DescribeListenerRequest {}).await;
+        listener.expect("it is always served").into_inner().stale_metadata
+    };
+    assert!(!is_stale().await);
+    let response = |sent_after_ms| {
+        Message::State(BrokerState {
+            caught_up: true,
+            committed_offset: 1,
+            heartbeat_sent_after_ms: Some(sent_after_ms),
+            ..BrokerState::default()
+        })
+    };
+    let mut sent_after_ms = 0;
+    // Responses keep arriving, but they belong to the start of the session.
+    for offset in 2..5 {
+        tokio::time::pause();
+        tokio::time::advance(session_timeout * 2 / 5).await;
+        tokio::time::resume();
+        cluster.session.send(1, response(0)).await;
+        sent_after_ms = commit_empty_entry(&mut cluster, offset).await;
+    }
+    assert!(is_stale().await);
+    let rejected = fetch(&cluster, "alice").await.expect_err("stale metadata");
+    assert_eq!(rejected.code(), Code::Unavailable);
+
+    cluster.session.send(1, response(sent_after_ms)).await;
+    commit_empty_entry(&mut cluster, 5).await;
+    fetch(&cluster, "alice").await.expect("the stream has caught up");
+}
+
+/// Waits until the broker has applied the entry, and so has read all earlier messages. Returns the heartbeat's send time.
+async fn commit_empty_entry(cluster: &mut Cluster, offset: i64) -> u64 {
+    let entries = vec![CommittedEntry {
+        offset,
+        epoch: 1,
+        entry: None,
+    }];
+    cluster
+        .session
+        .send(1, Message::Entries(CommittedEntries { entries }))
+        .await;
+    let applied = cluster
+        .session
+        .heartbeat(|heartbeat| heartbeat.applied_offset == offset);
+    applied.await.sent_after_ms
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scram_exchange_over_grpc_authenticates_one_call() {
     let mechanism = ScramMechanism::Sha512;
@@ -182,6 +240,15 @@ async fn a_scram_exchange_over_grpc_authenticates_one_call() {
         let text = metadata.get(name)?.to_str().ok()?;
         Parameters::parse(text.trim_start_matches(mechanism.name()))
     };
+    let rejected = list_brokers(cluster.secured, "None").await.expect_err("no login");
+    let offered: Vec<_> = rejected.metadata().get_all("www-authenticate").iter().collect();
+    assert_eq!(
+        offered,
+        [
+            "Basic realm=\"ottla\", charset=\"UTF-8\"",
+            "SCRAM-SHA-512 realm=\"ottla\""
+        ]
+    );
     for (password, is_right) in [("secret of alice", true), ("secret of bob", false)] {
         let client = ScramClient::new(mechanism, "alice", Secret::new(password), "nonce");
         let first = Parameters {

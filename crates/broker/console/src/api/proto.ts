@@ -149,6 +149,7 @@ export interface DescribeListenerResponse {
   saslMechanisms: string[];
   brokers: AdvertisedBroker[];
   clockMs: string;
+  staleMetadata: boolean;
 }
 
 export interface AdvertisedBroker {

@@ -187,6 +187,7 @@ impl Active {
         if let Some(link) = self.links.get(&broker) {
             let state = BrokerState {
                 cluster_clock_ms: cluster_clock.unwrap_or(0),
+                heartbeat_sent_after_ms: Some(heartbeat.sent_after_ms),
                 ..self.state_of(broker, link, committed)
             };
             link.signal.send_modify(|signal| {
@@ -292,6 +293,8 @@ impl Active {
                 && decisions::may_shut_down(committed, broker),
             committed_offset: committed.offset.map_or(-1, Offset::get),
             cluster_clock_ms: 0,
+            // Kept, because this state may replace a heartbeat response that has not been sent yet.
+            heartbeat_sent_after_ms: link.signal.borrow().state.heartbeat_sent_after_ms.or(Some(0)),
         }
     }
 }

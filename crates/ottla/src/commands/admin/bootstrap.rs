@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, ensure};
-use protocol::grpc::v1::admin_client::AdminClient;
+use protocol::grpc::v1::{DescribeListenerRequest, admin_client::AdminClient};
 use tonic::{Code, Response, Status};
 use transport::{ConnectFailure, Dialer};
 
@@ -70,6 +70,22 @@ pub(super) async fn connect(config: &ClientConfig, address: &str) -> Result<Admi
     Ok(client.max_decoding_message_size(LARGEST_ANSWER))
 }
 
+/// Whether this broker has lost the controllers or does not respond. It is checked before the command runs, because a command
+/// that has made some of its calls cannot be repeated elsewhere.
+pub(super) async fn should_try_another(client: &mut Admin) -> bool {
+    match call(client.describe_listener(DescribeListenerRequest {})).await {
+        Ok(listener) => listener.stale_metadata,
+        // Includes UNAVAILABLE, which a broker returns if its stale metadata lacks the user.
+        Err(CallError::TimedOut | CallError::Other(_)) => true,
+        Err(
+            CallError::Unimplemented
+            | CallError::Unauthenticated
+            | CallError::Mechanism(_)
+            | CallError::Denied,
+        ) => false,
+    }
+}
+
 /// Why a gRPC call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum CallError {
@@ -112,4 +128,54 @@ pub(super) fn block_on<T>(command: impl Future<Output = T>) -> anyhow::Result<T>
     let result = runtime.block_on(command);
     runtime.shutdown_background();
     Ok(result)
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+    use axum::http::{Response, Uri};
+    use protocol::grpc::v1::ListTopicsRequest;
+    use tokio::net::TcpListener;
+    use tonic::transport::Server;
+    use tonic::transport::server::TcpIncoming;
+
+    use super::super::{Format, Target};
+    use super::*;
+
+    /// Serves DescribeListener, or rejects it if `stale` is `None`. Other calls fail with `name` as the message.
+    async fn broker(name: &'static str, stale: Option<bool>) -> String {
+        let respond = move |uri: Uri| {
+            let Some(stale_metadata) = stale.filter(|_| uri.path().ends_with("/DescribeListener")) else {
+                return std::future::ready(Status::unavailable(name).into_http::<Body>());
+            };
+            // A gRPC frame of two bytes: field 8, `stale_metadata`.
+            let frame = vec![0, 0, 0, 0, 2, 8 << 3, u8::from(stale_metadata)];
+            std::future::ready(Response::new(Body::from(frame)))
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("bound").to_string();
+        let server = Server::builder().add_routes(axum::Router::new().fallback(respond).into());
+        tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener)));
+        address
+    }
+
+    #[tokio::test]
+    async fn a_command_prefers_a_broker_that_has_contact_with_the_controllers() {
+        let stale = broker("stale", Some(true)).await;
+        let restarted = broker("restarted", None).await;
+        let healthy = broker("healthy", Some(false)).await;
+        for (bootstrap_server, expected) in [
+            (format!("{stale},{restarted},{healthy}"), "healthy"),
+            (format!("{stale},{restarted}"), "stale"),
+        ] {
+            let target = Target {
+                bootstrap_server,
+                output: Format::Table,
+                command_config: None,
+            };
+            let mut client = target.connect().await.expect("a broker");
+            let result = client.list_topics(ListTopicsRequest::default()).await;
+            assert_eq!(result.expect_err("the broker's name").message(), expected);
+        }
+    }
 }

@@ -281,8 +281,8 @@ mod tests {
     async fn a_scram_password_is_sent_only_over_tls_or_on_request() {
         for (offered, fallback, says, sends_password) in [
             (None, Fallback::Never, ALLOW_CLEARTEXT, false),
-            (Some("PLAIN"), Fallback::Never, "takes PLAIN", false),
-            (Some("PLAIN"), Fallback::ToOldBrokers, "takes PLAIN", false),
+            (Some("PLAIN"), Fallback::Never, "accepts PLAIN", false),
+            (Some("PLAIN"), Fallback::ToOldBrokers, "accepts PLAIN", false),
             (Some("SCRAM-SHA-512"), Fallback::Always, "no", false),
             (None, Fallback::ToOldBrokers, "no", true),
             (None, Fallback::Always, "no", true),

@@ -65,7 +65,7 @@ pub(crate) use users::Users;
 /// The connection and output options of the admin commands.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Target {
-    /// Client ports of one or more brokers, as host:port,host:port. The first reachable one is used.
+    /// Client ports of one or more brokers, as host:port,host:port. The first one that has contact with the controllers is used.
     #[arg(
         long,
         env = "OTTLA_BOOTSTRAP_SERVER",
@@ -86,28 +86,32 @@ pub(crate) struct Target {
 type Admin = AdminClient<AuthenticatedChannel>;
 
 impl Target {
-    /// Connects to the first reachable broker.
+    /// Connects to the first broker that has current metadata, or else to the first reachable one.
     async fn connect(&self) -> anyhow::Result<Admin> {
         let config = self.command_config.as_deref().map(ClientConfig::read);
         let ClientConfig { dialer, login, .. } = config.transpose()?.unwrap_or_default();
-        let mut last = None;
-        for address in self
-            .bootstrap_server
-            .split(',')
-            .map(str::trim)
-            .filter(|address| !address.is_empty())
-        {
+        let addresses = self.bootstrap_server.split(',').map(str::trim);
+        let addresses: Vec<&str> = addresses.filter(|address| !address.is_empty()).collect();
+        let (mut last, mut fallback) = (None, None);
+        for &address in &addresses {
             let endpoint = Dialer::endpoint(address)
                 .with_context(|| format!("{address:?} is not host:port"))?
                 .connect_timeout(Duration::from_secs(3))
                 .timeout(Duration::from_secs(90));
             match dialer.connect(&endpoint).await {
                 Ok(channel) => {
-                    let client = AdminClient::new(AuthenticatedChannel::new(channel, login));
-                    return Ok(client.max_decoding_message_size(64 << 20));
+                    let client = AdminClient::new(AuthenticatedChannel::new(channel, login.clone()));
+                    let mut client = client.max_decoding_message_size(64 << 20);
+                    if addresses.len() == 1 || !bootstrap::should_try_another(&mut client).await {
+                        return Ok(client);
+                    }
+                    fallback.get_or_insert(client);
                 }
                 Err(error) => last = Some((address, error)),
             }
+        }
+        if let Some(client) = fallback {
+            return Ok(client);
         }
         match last {
             Some((address, error)) => Err(error).with_context(|| {

@@ -40,9 +40,11 @@ pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> Obser
 /// Ranks a bootstrap server by how much it can report about its cluster. Lower is better; `None` means nothing.
 fn rank(contact: &Contact) -> Option<u8> {
     match contact.outcome {
-        Outcome::Answered(..) if contact.cluster_id().is_some() => Some(0),
-        Outcome::Answered(..) => Some(1),
-        Outcome::Failed(CallError::Unimplemented) => Some(2),
+        Outcome::Answered(ref listener, _) if contact.cluster_id().is_some() => {
+            Some(u8::from(listener.stale_metadata))
+        }
+        Outcome::Answered(..) => Some(2),
+        Outcome::Failed(CallError::Unimplemented) => Some(3),
         Outcome::Failed(_) | Outcome::Unreachable(_) => None,
     }
 }

@@ -27,6 +27,13 @@ pub(super) struct Brokers {
 /// A connection that works, with its listener unless the broker is of an earlier release.
 type Verified = (Connection, Option<DescribeListenerResponse>);
 
+/// The head start of other brokers over one that has lost the controllers.
+const STALE_BROKER_DELAY: std::time::Duration = std::time::Duration::from_millis(500);
+
+fn is_stale((_, listener): &Verified) -> bool {
+    listener.as_ref().is_some_and(|listener| listener.stale_metadata)
+}
+
 impl Brokers {
     pub(super) fn new(config: ClientConfig, bootstrap: Vec<String>) -> Self {
         Self {
@@ -40,7 +47,7 @@ impl Brokers {
     /// The last connection if it still works, else one to whichever broker answers first.
     pub(super) async fn connection(&mut self) -> Result<Connection, String> {
         let kept = match self.current.take() {
-            Some(current) => self.verify(current).await.ok(),
+            Some(current) => self.verify(current).await.ok().filter(|kept| !is_stale(kept)),
             None => None,
         };
         let (connection, listener) = match kept {
@@ -74,6 +81,9 @@ impl Brokers {
             }
             Err(failure) => Err(failure.to_string()),
         };
+        if verified.as_ref().is_ok_and(is_stale) {
+            tokio::time::sleep(STALE_BROKER_DELAY).await;
+        }
         verified.map_err(|why| format!("cannot use {address}: {why}"))
     }
 

@@ -1,0 +1,106 @@
+//! Decides how long the broker may rely on its ACLs and users.
+//!
+//! A heartbeat response has the controller's committed offset, which covers every change made before the heartbeat was sent. It
+//! counts once the ACLs and users at that offset are in effect. Other metadata only has to be received: creating thousands of
+//! replicas can take longer than the session timeout, and does not affect access.
+
+use std::collections::VecDeque;
+
+use protocol::Offset;
+use tokio::time::Instant;
+
+#[derive(Debug, Default)]
+pub(super) struct Freshness {
+    received: Option<Offset>,
+    applied: Option<Offset>,
+    /// The offset of the last received image that changed ACLs or users.
+    access_changed: Option<Offset>,
+    /// Responses that do not count yet, oldest first. Expired ones are dropped, which bounds the queue.
+    pending: VecDeque<(Offset, Instant)>,
+    until: Option<Instant>,
+}
+
+impl Freshness {
+    /// When the image becomes stale; `None` until a response has counted.
+    pub(super) fn until(&self) -> Option<Instant> {
+        self.until
+    }
+
+    /// `until` is the heartbeat's send time plus the session timeout.
+    pub(super) fn on_response(&mut self, committed: Offset, until: Instant, now: Instant) {
+        self.pending.push_back((committed, until));
+        while self.pending.front().is_some_and(|&(_, until)| until <= now) {
+            self.pending.pop_front();
+        }
+        self.advance();
+    }
+
+    pub(super) fn on_received(&mut self, offset: Option<Offset>, changes_access: bool) {
+        self.received = offset;
+        if changes_access {
+            self.access_changed = offset;
+        }
+        self.advance();
+    }
+
+    pub(super) fn on_applied(&mut self, offset: Option<Offset>) {
+        self.applied = offset;
+        self.advance();
+    }
+
+    fn advance(&mut self) {
+        let in_effect = if self.applied >= self.access_changed {
+            self.received
+        } else {
+            self.applied
+        };
+        while let Some(&(committed, until)) = self.pending.front()
+            && Some(committed) <= in_effect
+        {
+            self.until = self.until.max(Some(until));
+            self.pending.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_response_counts_once_the_access_rules_at_its_offset_are_in_effect() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut freshness = Freshness::default();
+        freshness.on_response(Offset(1), at(3), at(0));
+        assert_eq!(freshness.until(), None, "the response overtook its entries");
+        freshness.on_received(Some(Offset(1)), true);
+        assert_eq!(freshness.until(), None, "the first users are not in effect");
+        freshness.on_applied(Some(Offset(1)));
+        assert_eq!(freshness.until(), Some(at(3)));
+
+        freshness.on_received(Some(Offset(2)), false);
+        freshness.on_response(Offset(2), at(13), at(10));
+        assert_eq!(freshness.until(), Some(at(13)), "slow replicas do not matter");
+
+        for (offset, seconds) in [(3, 14), (4, 15)] {
+            freshness.on_received(Some(Offset(offset)), true);
+            freshness.on_response(Offset(offset), at(seconds), at(12));
+        }
+        assert_eq!(freshness.until(), Some(at(13)), "a revocation is waiting");
+        freshness.on_applied(Some(Offset(3)));
+        assert_eq!(freshness.until(), Some(at(14)), "later changes do not starve it");
+    }
+
+    #[test]
+    fn expired_responses_are_dropped() {
+        let (start, mut freshness) = (Instant::now(), Freshness::default());
+        for second in 0..100 {
+            let now = start + Duration::from_secs(second);
+            freshness.on_response(Offset(1), now + Duration::from_secs(3), now);
+        }
+        assert_eq!(freshness.pending.len(), 3);
+    }
+}
