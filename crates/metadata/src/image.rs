@@ -241,6 +241,9 @@ pub struct ClusterImage {
     pub reassigned: OrdSet<TopicPartition>,
     /// Who chose each partition's replicas. Older controllers record none.
     pub assignment_origins: OrdMap<TopicPartition, AssignmentOrigin>,
+    /// The partitions that a recovery restarted with an empty log on another broker, each with the leader epoch of its last
+    /// such restart. The current replicas have no record of an earlier epoch.
+    pub log_resets: OrdMap<TopicPartition, LeaderEpoch>,
     /// How much brokers and directories hold.
     pub replica_counts: ReplicaCounts,
     /// How partitions are led.

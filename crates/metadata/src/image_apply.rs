@@ -382,6 +382,9 @@ impl ClusterImage {
             self.assignment_origins
                 .insert(tp, AssignmentOrigin::from_record(origin));
         }
+        if let Some(epoch) = record.log_reset_epoch {
+            self.log_resets.insert(tp, LeaderEpoch(epoch));
+        }
         Arc::make_mut(topic)
             .partitions
             .insert(tp.partition, Arc::new(partition));
@@ -423,6 +426,9 @@ impl ClusterImage {
             // An older controller changed the target, so the recorded origin no longer describes it.
             self.assignment_origins.remove(&tp);
         }
+        if record.unclean && new.leader.is_some_and(|leader| !old.replicas.contains(&leader)) {
+            self.log_resets.insert(tp, new.leader_epoch);
+        }
         *slot = Arc::new(new);
         Ok(())
     }
@@ -439,6 +445,7 @@ impl ClusterImage {
             self.leader_counts.remove(partition);
             self.reassigned.remove(&tp);
             self.assignment_origins.remove(&tp);
+            self.log_resets.remove(&tp);
         }
         self.topic_ids.remove(&topic.name);
         self.deleted_topics.insert(id);

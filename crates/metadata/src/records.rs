@@ -143,6 +143,7 @@ pub fn partition_record(tp: TopicPartition, partition: &PartitionRegistration) -
         adding_replicas: raw_ids(&partition.adding),
         removing_replicas: raw_ids(&partition.removing),
         origin: None,
+        log_reset_epoch: None,
     }))
 }
 

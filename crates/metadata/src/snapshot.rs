@@ -136,9 +136,9 @@ fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
         .brokers
         .into_iter()
         .flat_map(|(_, broker)| records::broker_records(&broker));
-    let origins = image.assignment_origins;
+    let (origins, resets) = (image.assignment_origins, image.log_resets);
     let topics = image.topics.into_iter().flat_map(move |(id, topic)| {
-        let origins = origins.clone();
+        let (origins, resets) = (origins.clone(), resets.clone());
         let created = std::iter::once(records::topic_record(id, &topic.name));
         let partitions = topic
             .partitions
@@ -149,6 +149,7 @@ fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
                 let mut made = records::partition_record(tp, &partition);
                 if let Some(Record::Partition(record)) = &mut made.record {
                     record.origin = origins.get(&tp).map(AssignmentOrigin::to_record);
+                    record.log_reset_epoch = resets.get(&tp).map(|epoch| epoch.get());
                 }
                 made
             });

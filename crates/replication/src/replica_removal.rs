@@ -38,6 +38,12 @@ impl CopyDecision {
     }
 }
 
+/// Whether a copy whose last record has `last_epoch` predates the partition's `reset` (see [`ClusterImage::log_resets`]). No
+/// replica has its records, so it must be neither deleted nor used as a replica, which would truncate it.
+pub(crate) fn is_superseded(reset: Option<LeaderEpoch>, last_epoch: Option<LeaderEpoch>) -> bool {
+    last_epoch.is_some() && last_epoch < reset
+}
+
 /// Decides what `broker` does with `copy`.
 pub fn decide_copy(image: &ClusterImage, broker: BrokerId, copy: LocalCopy) -> CopyDecision {
     if image.is_topic_deleted(copy.partition.topic_id) {
@@ -46,6 +52,9 @@ pub fn decide_copy(image: &ClusterImage, broker: BrokerId, copy: LocalCopy) -> C
     let Some(record) = image.partition(copy.partition) else {
         return CopyDecision::KeepAsStray;
     };
+    if is_superseded(image.log_resets.get(&copy.partition).copied(), copy.last_epoch) {
+        return CopyDecision::KeepAsStray;
+    }
     if record.replicas.contains(&broker) {
         return CopyDecision::Assigned;
     }

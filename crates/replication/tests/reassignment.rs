@@ -177,6 +177,58 @@ async fn a_replica_whose_broker_was_down_when_it_was_taken_away_is_put_aside() {
     stop(nodes).await;
 }
 
+/// The old copy survives whether or not its broker restarts, and whether or not it sees the recovery before the partition
+/// is assigned to it again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_from_before_a_recovery_with_an_empty_log_is_never_deleted_or_truncated() {
+    for (restarts, sees_recovery) in [(false, false), (false, true), (true, false), (true, true)] {
+        let cluster = Cluster::with_brokers(&[ONE, TWO]);
+        let tp = cluster.create_topic("events", &[ONE]);
+        let mut nodes = vec![Node::start(&cluster, TWO), Node::start(&cluster, ONE)];
+        catch_up(&nodes).await;
+        append(&nodes[1].broker.partition(tp), &["old", "older"], Acks::All)
+            .await
+            .expect("appended");
+        cluster.reset_log(tp, TWO);
+        if sees_recovery {
+            catch_up(&nodes).await;
+        }
+        if restarts {
+            let (_, id, dir) = nodes.remove(1).stop().await;
+            nodes.push(Node::start_again(&cluster, id, dir, tp));
+        }
+        nodes[0].broker.catch_up().await;
+        append(&nodes[0].broker.partition(tp), &["new"], Acks::All)
+            .await
+            .expect("appended");
+        cluster.change(tp, |record| {
+            record.replicas.push(ONE);
+            record.directories.push(protocol::DirectoryId::ZERO);
+        });
+        catch_up(&nodes).await;
+        wait_for_member(&nodes, tp, ONE).await;
+        assert_eq!(nodes[1].broker.partition(tp).offsets().log_end.get(), 1);
+
+        // An ordinary reassignment deletes the new replica only.
+        cluster.change(tp, |record| {
+            (record.replicas, record.isr) = (vec![TWO], vec![TWO]);
+            record.directories.pop();
+        });
+        nodes[1].broker.catch_up().await;
+        let strays = nodes[1].broker.logs.aside();
+        let reasons: Vec<_> = strays.iter().map(|stray| stray.reason).collect();
+        assert_eq!(
+            reasons,
+            [storage::StrayReason::Superseded],
+            "{restarts} {sees_recovery}"
+        );
+        let segment =
+            std::fs::read(strays[0].path.join("00000000000000000000.log")).expect("the segment is kept");
+        assert!(segment.windows(5).any(|bytes| bytes == b"older"));
+        stop(nodes).await;
+    }
+}
+
 /// Two replicas catch up on the same stream. One is throttled, on the leader or on the follower, and the other does not
 /// wait for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

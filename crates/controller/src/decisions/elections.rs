@@ -1,6 +1,6 @@
 //! Elections on request, and the rebalance towards preferred leaders.
 
-use metadata::{AssignmentOrigin, ClusterImage};
+use metadata::{AssignmentOrigin, ClusterImage, configs::is_drained};
 use protocol::{
     BrokerId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
     features::REASSIGNMENT,
@@ -75,7 +75,8 @@ pub fn rebalance_leaders(view: View<'_>, max: usize) -> Outcome<usize> {
 }
 
 /// Elects replicas that may lack records, for partitions that nobody leads and that are still as they were when an
-/// operator compared their replicas' logs. If every replica's broker is down, another broker may lead with an empty log.
+/// operator compared their replicas' logs. If every replica's broker is unregistered, another broker may lead with an
+/// empty log.
 pub fn recover_partitions(view: View<'_>, request: &RecoverPartitionsRequest) -> Outcome<Vec<KafkaError>> {
     let mut made = Vec::new();
     let mut seen = std::collections::BTreeSet::new();
@@ -116,9 +117,10 @@ fn recover(
     if partition.leader.is_some() || partition.replicas.contains(&leader) || !view.is_eligible(leader) {
         return elect(view, tp, Election::Chosen(leader));
     }
-    let is_running = |id: &&BrokerId| view.image.brokers.get(*id).is_some_and(|broker| !broker.fenced);
-    if let Some(&running) = partition.replicas.iter().find(is_running) {
-        return Err(ElectionError::ReplicaAvailable(running));
+    // A fenced broker may only be stopped. Unregistering it is the operator's statement that it is gone for good.
+    let is_registered = |id: &&BrokerId| view.image.brokers.contains_key(*id);
+    if let Some(&registered) = partition.replicas.iter().find(is_registered) {
+        return Err(ElectionError::ReplicaRegistered(registered));
     }
     let level = view.image.metadata_version();
     if level < REASSIGNMENT {
@@ -131,12 +133,28 @@ fn recover(
         pinned: Vec::new(),
         named_while_drained: Vec::new(),
     };
+    let replicas = substitutes(view, leader, partition.target().len());
     change
-        .replacing_first_with(leader)
+        .replacing_all_with(replicas)
         .with_origin(origin)
         .electing(Election::Chosen(leader))
         .record(|id| view.is_eligible(id))
         .ok_or(ElectionError::NoneAvailable)
+}
+
+/// Up to `count` brokers for a partition that starts again empty: `leader`, then the brokers after it in id order that can
+/// take a replica. Followers are therefore spread as evenly as the leaders are.
+fn substitutes(view: View<'_>, leader: BrokerId, count: usize) -> Vec<BrokerId> {
+    let ids = || view.image.brokers.keys().copied();
+    let others = ids()
+        .filter(|&id| id > leader)
+        .chain(ids().filter(|&id| id < leader));
+    let followers = others.filter(|&id| {
+        view.is_eligible(id)
+            && !is_drained(view.image, id)
+            && view.replica_limits.check(view.image, &[vec![id]]).is_ok()
+    });
+    std::iter::once(leader).chain(followers).take(count).collect()
 }
 
 fn elect(view: View<'_>, tp: TopicPartition, election: Election) -> Result<MetadataRecord, ElectionError> {

@@ -67,9 +67,12 @@ pub enum ElectionError {
     /// No replica is alive.
     #[error("no replica is alive that could lead")]
     NoneAvailable,
-    /// A broker without a replica may lead only if every replica's broker is down.
-    #[error("broker {0} has a replica and is running: compare the replicas again")]
-    ReplicaAvailable(BrokerId),
+    /// A broker without a replica may lead only if every replica's broker is unregistered.
+    #[error(
+        "broker {0} has a replica and is still registered: start it, or, if it is gone for good, run `ottla brokers \
+         unregister {0}` and recover the partition again"
+    )]
+    ReplicaRegistered(BrokerId),
     /// The partition cannot get a replica on another broker.
     #[error(transparent)]
     Replacement(#[from] ReassignmentError),
@@ -448,7 +451,7 @@ impl KafkaCode for ElectionError {
             Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
             Self::NotNeeded => ErrorCode::ElectionNotNeeded,
             Self::PreferredNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
-            Self::NoneAvailable | Self::ReplicaAvailable(_) => ErrorCode::EligibleLeadersNotAvailable,
+            Self::NoneAvailable | Self::ReplicaRegistered(_) => ErrorCode::EligibleLeadersNotAvailable,
             Self::Replacement(error) => error.code(),
             Self::ChangedSince { .. } => ErrorCode::InvalidUpdateVersion,
         }

@@ -23,31 +23,37 @@ pub(super) fn check_deletion(view: View<'_>, topic: &TopicName) -> Result<(), To
     })
 }
 
-/// Rejects a change that lets retention delete an internal topic's records, whichever resource the policy comes from. A
-/// topic that already has that policy does not block other changes.
+/// Rejects a change that stops the compaction of an internal topic or lets retention delete its records, whichever resource
+/// the policy comes from. A topic that already has such a policy does not block other changes.
 pub(super) fn check_cleanup_policy(
     before: &ClusterImage,
     after: &ClusterImage,
     node: &NodeDefaults,
 ) -> Result<(), ConfigError> {
     for name in [CONSUMER_OFFSETS, TRANSACTION_STATE] {
-        let deletes = |image: &ClusterImage| {
-            let topic = image.topic(name);
-            topic.is_some_and(|topic| {
-                TopicSettings::resolve(image, &topic.name, node)
-                    .cleanup_policy
-                    .delete
-            })
+        let policy = |image: &ClusterImage| {
+            let topic = image.topic(name)?;
+            Some(TopicSettings::resolve(image, &topic.name, node).cleanup_policy)
         };
-        if deletes(after) && !deletes(before) {
-            return Err(ConfigError::InvalidValue {
-                key: "cleanup.policy".to_owned(),
-                value: "delete".to_owned(),
-                why: format!(
-                    "retention would delete state that is in use from {name}; keep cleanup.policy=compact on it"
-                ),
-            });
-        }
+        let (old, Some(new)) = (policy(before), policy(after)) else {
+            continue;
+        };
+        let (value, consequence) = if new.delete && old.is_none_or(|old| !old.delete) {
+            ("delete", "retention would delete state that is in use from")
+        } else if !new.compact && old != Some(new) {
+            let value = if new.delete { "delete" } else { "" };
+            (
+                value,
+                "without compaction, nothing would remove outdated state from",
+            )
+        } else {
+            continue;
+        };
+        return Err(ConfigError::InvalidValue {
+            key: "cleanup.policy".to_owned(),
+            value: value.to_owned(),
+            why: format!("{consequence} {name}; keep cleanup.policy=compact on it"),
+        });
     }
     Ok(())
 }

@@ -135,13 +135,10 @@ impl<'a> PartitionChange<'a> {
         self
     }
 
-    /// Puts an empty replica on `broker` in place of the preferred leader, at once, and ends a reassignment. The broker
-    /// chooses the directory.
-    pub(super) fn replacing_first_with(mut self, broker: BrokerId) -> Self {
-        let others = self.old.target().into_iter().skip(1);
-        self.keep_replicas([broker].into_iter().chain(others).collect(), &mut |_| {
-            DirectoryId::ZERO
-        });
+    /// Replaces all replicas at once with empty ones on `brokers`, and ends a reassignment. The brokers choose the
+    /// directories.
+    pub(super) fn replacing_all_with(mut self, brokers: Vec<BrokerId>) -> Self {
+        self.keep_replicas(brokers, &mut |_| DirectoryId::ZERO);
         self.new.adding.clear();
         self.new.removing.clear();
         self

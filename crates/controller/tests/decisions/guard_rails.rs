@@ -116,6 +116,8 @@ fn internal_topics_stay_compacted_and_writable() {
             (ConfigOp::Set, "cleanup.policy", "delete"),
             (ConfigOp::Append, "cleanup.policy", "delete"),
             (ConfigOp::Delete, "cleanup.policy", ""),
+            (ConfigOp::Set, "cleanup.policy", ""),
+            (ConfigOp::Subtract, "cleanup.policy", "compact"),
             (ConfigOp::Set, "max.message.bytes", "0"),
         ] {
             assert_eq!(
@@ -278,29 +280,36 @@ fn recover(cluster: &mut Cluster, tp: TopicPartition, leader: i32) -> ErrorCode 
 }
 
 #[test]
-fn another_broker_leads_a_partition_whose_brokers_are_all_gone() {
-    let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4], |_| "");
+fn other_brokers_take_over_a_partition_only_when_its_brokers_are_all_unregistered() {
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4, 5], |_| "");
     let tp = cluster.create_pinned("t", &[1, 2], &[]);
     assert_eq!(recover(&mut cluster, tp, 3), ErrorCode::ElectionNotNeeded);
-    cluster.fence(2);
-    cluster.fence(1);
+    for id in [4, 2, 1] {
+        cluster.fence(id);
+    }
+    let rejected = ErrorCode::EligibleLeadersNotAvailable;
+    for id in [1, 2] {
+        assert_eq!(recover(&mut cluster, tp, 3), rejected, "{id} is only stopped");
+        let outcome = decisions::unregister(cluster.view(), b(id)).expect("registered");
+        cluster.commit(outcome);
+    }
     assert_eq!(recover(&mut cluster, tp, 3), ErrorCode::UnsupportedVersion);
     cluster.finalize(REASSIGNMENT);
-    cluster.unfence(2);
-    assert_eq!(
-        recover(&mut cluster, tp, 3),
-        ErrorCode::EligibleLeadersNotAvailable,
-        "2 has records"
-    );
-    cluster.fence(2);
-    cluster.fence(4);
-    assert_eq!(
-        recover(&mut cluster, tp, 4),
-        ErrorCode::EligibleLeadersNotAvailable
-    );
+    assert_eq!(recover(&mut cluster, tp, 4), rejected, "4 is fenced");
+    assert!(cluster.image.log_resets.is_empty());
     assert_eq!(recover(&mut cluster, tp, 3), ErrorCode::None);
     assert_eq!(cluster.state(tp), (Some(3), vec![3], vec![]));
-    assert_eq!(cluster.partition(tp).replicas, [b(3), b(2)]);
+    assert_eq!(cluster.partition(tp).replicas, [b(3), b(5)]);
+    let epoch = cluster.partition(tp).leader_epoch;
+    assert_eq!(cluster.image.log_resets.get(&tp), Some(&epoch));
+
+    // The reset outlives a snapshot.
+    let (header, entries) = metadata::snapshot_entries(&cluster.image);
+    let mut reader = metadata::SnapshotReader::new(&header).expect("a valid header");
+    for entry in entries {
+        reader.entry(&entry).expect("a valid entry");
+    }
+    assert_eq!(reader.finish().log_resets, cluster.image.log_resets);
 }
 
 #[test]

@@ -165,6 +165,9 @@ fn a_partition_is_recovered_when_the_broker_of_its_only_replica_is_gone() {
     gone.kill();
     wait_until("the partition loses its leader", || !scene.has_leader());
 
+    let (is_done, text) = run(&mut scene.command(&["partitions", "recover", "--all", "--yes"]));
+    assert!(!is_done && text.contains("ottla brokers unregister 2"), "{text}");
+    scene.ask(&["brokers", "unregister", "2"]);
     let (is_done, text) = run(&mut scene.command(&["partitions", "recover", TOPIC]));
     assert!(
         !is_done && text.contains("Broker 1 will lead with an empty log"),
@@ -173,4 +176,11 @@ fn a_partition_is_recovered_when_the_broker_of_its_only_replica_is_gone() {
     scene.ask(&["partitions", "recover", TOPIC, "--yes"]);
     scene.produce(5..7);
     assert_eq!(scene.records(), [5, 6]);
+
+    let mut returned = ServerNode::start(scene.dir.path(), "returned-node", &file);
+    returned.expect_ready(loopback(port), WITHIN);
+    wait_until("the old records are kept as a stray", || {
+        let (_, text) = run(&mut scene.command(&["brokers", "describe"]));
+        text.contains("recovered with an empty log")
+    });
 }

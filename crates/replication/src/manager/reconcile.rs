@@ -23,10 +23,11 @@ use metadata::{
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
 use storage::{CleanerConfig, Log, LogConfig, StorageError};
 
-use super::{HostedReplica, ReplicaManager};
+use super::{HostedReplica, ReplicaManager, unassigned::keep_superseded};
 use crate::{
     LeadershipLease, Partition,
     partition::{RoleAssignment, ThrottleConfig},
+    replica_removal::is_superseded,
 };
 
 /// The number of partitions that are reconciled concurrently.
@@ -106,6 +107,13 @@ impl ReplicaManager {
             .partition(|&tp| self.wanted(&newer, tp).is_some());
         // Delete first, because a recreated topic reuses the directory names of its predecessor.
         self.for_each(unwanted, |tp| self.stop_replica(tp, &newer)).await;
+        // The broker may have missed the images between a recovery and a reassignment back to it.
+        let superseded = wanted
+            .iter()
+            .copied()
+            .filter(|&tp| self.has_superseded_log(tp, &newer));
+        self.for_each(superseded.collect(), |tp| self.stop_replica(tp, &newer))
+            .await;
         if first {
             self.release_unassigned_logs(&newer).await;
         }
@@ -226,7 +234,7 @@ impl ReplicaManager {
             }
             Some(HostedReplica::Online(partition)) if !partition.is_failed() => partition,
             failed_or_new => match self
-                .open(tp, topic, record, failed_or_new, log_config.clone())
+                .open(tp, image, topic, record, failed_or_new, log_config.clone())
                 .await
             {
                 Ok(partition) => {
@@ -283,6 +291,7 @@ impl ReplicaManager {
     async fn open(
         &self,
         tp: TopicPartition,
+        image: &ClusterImage,
         topic: &Arc<Topic>,
         record: &PartitionRegistration,
         before: Option<HostedReplica>,
@@ -293,6 +302,7 @@ impl ReplicaManager {
         let name = topic.name.clone();
         let expendable = is_expendable(record, self.shared.broker);
         let home = record.directory_of(self.shared.broker);
+        let reset = image.log_resets.get(&tp).copied();
         let gone = |_| StorageError::Closed {
             path: self.shared.logs.first_dir().to_owned(),
         };
@@ -313,13 +323,22 @@ impl ReplicaManager {
                 // replica is not needed and the leader's log is complete, so discard it.
                 logs.cancel_move(tp)?;
             }
-            let log = match logs.create(tp, &name, home, config.clone()) {
+            let mut log = match logs.create(tp, &name, home, config.clone()) {
                 Err(StorageError::Failed { .. }) if expendable => {
                     logs.mark_damaged(tp)?;
-                    logs.create(tp, &name, home, config)?
+                    logs.create(tp, &name, home, config.clone())?
                 }
                 other => other?,
             };
+            // Checked after `create`, which may have restored a stray from before the recovery.
+            let mut hints = hints;
+            while is_superseded(reset, log.latest_epoch()) {
+                keep_superseded(&logs, tp)?;
+                if let Some(Err(error)) = hints.take().map(|hints| hints.remove(tp)) {
+                    tracing::debug!(%error, "high-watermark hint not removed");
+                }
+                log = logs.create(tp, &name, home, config.clone())?;
+            }
             let remembered = hints.and_then(|hints| match hints.get(tp) {
                 Ok(hint) => hint,
                 Err(error) => {

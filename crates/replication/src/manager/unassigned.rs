@@ -5,10 +5,16 @@ use std::sync::Arc;
 
 use metadata::ClusterImage;
 use protocol::{DirectoryId, TopicId, TopicPartition};
-use storage::StrayReason;
+use storage::{LogManager, StorageError, StrayReason};
 
 use super::{HostedReplica, ReplicaManager};
-use crate::replica_removal::{CopyDecision, LocalCopy, decide_copy};
+use crate::replica_removal::{CopyDecision, LocalCopy, decide_copy, is_superseded};
+
+/// Keeps a log that predates a recovery with an empty log as a stray. Blocking.
+pub(super) fn keep_superseded(logs: &LogManager, tp: TopicPartition) -> Result<(), StorageError> {
+    tracing::warn!(%tp, "the partition was recovered with an empty log; keeping the old records as a stray");
+    logs.mark_superseded(tp)
+}
 
 impl ReplicaManager {
     /// Sets the replicas that an earlier state of the current metadata log assigned to this broker, each with the log
@@ -18,7 +24,14 @@ impl ReplicaManager {
         *self.earlier_assignment.lock() = replicas;
     }
 
-    /// Stops a replica that an earlier image of this run assigned to the broker, and that `image` does not.
+    /// Whether the broker's open log of the partition predates a recovery with an empty log.
+    pub(super) fn has_superseded_log(&self, tp: TopicPartition, image: &ClusterImage) -> bool {
+        let reset = image.log_resets.get(&tp).copied();
+        reset.is_some() && is_superseded(reset, self.shared.logs.get(tp).and_then(|log| log.latest_epoch()))
+    }
+
+    /// Stops a replica that an earlier image of this run assigned to the broker, if `image` does not assign it or
+    /// supersedes its log.
     pub(super) async fn stop_replica(&self, tp: TopicPartition, image: &ClusterImage) {
         let Some(hosted) = self.partitions.write().remove(&tp) else {
             return;
@@ -51,11 +64,15 @@ impl ReplicaManager {
     /// Deletes a log that is not in use, or keeps it as a stray.
     async fn release_log(&self, tp: TopicPartition, image: &ClusterImage, was_assigned: bool) {
         let (logs, hints) = (Arc::clone(&self.shared.logs), self.hints.clone());
+        let (log, reset) = (logs.get(tp), image.log_resets.get(&tp).copied());
+        // A log that did not open has an unknown epoch, so it may predate a recovery.
+        let was_assigned = was_assigned && (log.is_some() || reset.is_none());
         let copy = LocalCopy {
             partition: tp,
             was_assigned,
-            last_epoch: logs.get(tp).and_then(|log| log.latest_epoch()),
+            last_epoch: log.and_then(|log| log.latest_epoch()),
         };
+        let superseded = is_superseded(reset, copy.last_epoch);
         let decision = decide_copy(image, self.shared.broker, copy);
         let is_reassigned = was_assigned && image.partition(tp).is_some();
         let released = self.shared.run_for_metadata(move || {
@@ -67,6 +84,8 @@ impl ReplicaManager {
             if decision.removes() {
                 tracing::info!(%tp, reason = ?decision, "deleting the replica");
                 logs.delete(tp)
+            } else if superseded {
+                keep_superseded(&logs, tp)
             } else if is_reassigned {
                 tracing::info!(%tp, "the replica was reassigned; it is kept until the other replicas are in sync");
                 logs.mark_reassigned(tp)

@@ -165,6 +165,17 @@ impl Cluster {
         record.partition_epoch = record.partition_epoch.next();
     }
 
+    /// Restarts the partition with an empty log on `leader`, like `ottla partitions recover` when its brokers are gone.
+    pub(crate) fn reset_log(&self, tp: TopicPartition, leader: BrokerId) {
+        self.change(tp, |record| {
+            (record.replicas, record.directories) = (vec![leader], vec![DirectoryId::ZERO])
+        });
+        self.elect(tp, leader, &[leader]);
+        let mut image = self.image.lock();
+        let epoch = image.partition(tp).expect("the partition is there").leader_epoch;
+        image.log_resets.insert(tp, epoch);
+    }
+
     /// Elects `leader` with the next epoch.
     pub(crate) fn elect(&self, tp: TopicPartition, leader: BrokerId, isr: &[BrokerId]) {
         self.change(tp, |record| {

@@ -55,6 +55,8 @@ pub enum StrayReason {
     Damaged,
     /// The replica moved to another log directory, and the new copy is not yet known to be safe.
     MovedAway,
+    /// A recovery restarted the partition with an empty log, so no replica has these records. It is never restored.
+    Superseded,
 }
 
 impl StrayReason {
@@ -77,6 +79,7 @@ impl StrayReason {
             Self::LiesElsewhere => "lies-elsewhere",
             Self::Damaged => "damaged",
             Self::MovedAway => "moved-away",
+            Self::Superseded => "superseded",
         }
     }
 
@@ -95,6 +98,7 @@ impl fmt::Display for StrayReason {
             Self::LiesElsewhere => "the metadata did not have the replica in this log directory",
             Self::Damaged => "it was damaged, and the replica was rebuilt",
             Self::MovedAway => "the replica moved to another log directory",
+            Self::Superseded => "the partition was recovered with an empty log; no replica has these records",
         })
     }
 }
@@ -185,7 +189,10 @@ impl StrayLog {
             | StrayReason::Reassigned
             | StrayReason::Unidentified
             | StrayReason::NameTaken => true,
-            StrayReason::LiesElsewhere | StrayReason::MovedAway | StrayReason::Damaged => false,
+            StrayReason::LiesElsewhere
+            | StrayReason::MovedAway
+            | StrayReason::Damaged
+            | StrayReason::Superseded => false,
         }
     }
 }
@@ -208,12 +215,20 @@ struct StrayProperties {
 
 impl StrayProperties {
     fn store(&self, dir: &Path) -> Result<(), StorageError> {
+        // Older versions would restore a stray with an unknown reason, but never restore a damaged one.
+        let stored = match self.reason {
+            StrayReason::Superseded => StrayReason::Damaged,
+            reason => reason,
+        };
         let mut pairs = vec![
-            ("reason", self.reason.code().to_owned()),
+            ("reason", stored.code().to_owned()),
             ("since.ms", self.since_ms.to_string()),
         ];
         if self.reason == StrayReason::Reassigned {
             pairs.push(("reassigned", true.to_string()));
+        }
+        if self.reason == StrayReason::Superseded {
+            pairs.push(("superseded", true.to_string()));
         }
         if let Some((topic, partition)) = &self.partition {
             pairs.push(("topic", topic.to_string()));
@@ -247,6 +262,7 @@ impl StrayProperties {
             since_ms: pairs.get("since.ms")?.parse().ok()?,
             reason: match StrayReason::parse(pairs.get("reason")?)? {
                 StrayReason::UnknownToMetadata if pairs.contains_key("reassigned") => StrayReason::Reassigned,
+                StrayReason::Damaged if pairs.contains_key("superseded") => StrayReason::Superseded,
                 reason => reason,
             },
             log_end: offset("log.end"),
@@ -397,7 +413,10 @@ impl LogManager {
         home: Option<DirectoryId>,
         config: &LogConfig,
     ) -> Result<Option<Arc<Log>>, StorageError> {
-        let may_return = |log: &StrayLog| log.is_of(partition, name) && log.reason != StrayReason::Damaged;
+        let may_return = |log: &StrayLog| {
+            log.is_of(partition, name)
+                && !matches!(log.reason, StrayReason::Damaged | StrayReason::Superseded)
+        };
         let mut candidates = self.aside_where(may_return);
         let named = candidates.iter().rposition(|log| Some(log.directory) == home);
         let Some(at) = named.or_else(|| candidates.iter().rposition(StrayLog::was_the_replica)) else {

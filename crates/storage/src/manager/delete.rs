@@ -56,6 +56,12 @@ impl LogManager {
         self.lock_and_put_aside(partition, Disposal::Aside(StrayReason::Damaged))
     }
 
+    /// Marks a log as stray because a recovery restarted its partition with an empty log. [`LogManager::create`] never
+    /// restores it, because it would be truncated to match the new leader.
+    pub fn mark_superseded(&self, partition: TopicPartition) -> Result<(), StorageError> {
+        self.lock_and_put_aside(partition, Disposal::Aside(StrayReason::Superseded))
+    }
+
     fn lock_and_put_aside(&self, partition: TopicPartition, fate: Disposal) -> Result<(), StorageError> {
         let Some(name) = self.name_of(partition).or_else(|| self.wanted_name(partition)) else {
             return Ok(());

@@ -40,11 +40,16 @@ impl PartitionProblemKind {
         let which = named("partition", &affected.partitions);
         let advice = affected.advice(topic);
         let is_gone = |cause: &Cause| matches!(cause, Cause::Down(_) | Cause::Unregistered(_));
-        let precondition = if image.metadata_version() < REASSIGNMENT && affected.causes.iter().all(is_gone) {
-            " If no replica's broker is running, that needs `ottla features upgrade` first."
-        } else {
-            ""
-        };
+        let mut precondition = String::new();
+        if affected.causes.iter().all(is_gone) {
+            precondition.push_str(
+                " If no replica's broker is running, first run `ottla brokers unregister ID` for each one that is still registered",
+            );
+            if image.metadata_version() < REASSIGNMENT {
+                precondition.push_str(", and `ottla features upgrade`");
+            }
+            precondition.push('.');
+        }
         let found = match self {
             Self::Offline => problem(
                 HealthLevel::Critical,

@@ -183,6 +183,12 @@ fn a_lost_only_copy_is_named_and_no_other_broker_is_blamed() {
     assert!(health.blamed_brokers.is_empty());
     broker(&mut image, 2).fenced = true;
     assert_eq!(judge(&image, Vec::new()).blamed_brokers, [2]);
+    expect_advice(
+        &image,
+        Vec::new(),
+        "offline-partitions",
+        "first run `ottla brokers unregister ID`",
+    );
 }
 
 #[test]

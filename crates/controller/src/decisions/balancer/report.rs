@@ -169,7 +169,7 @@ impl Obstacle {
         };
         match self {
             Self::NoLeader => {
-                format!("Start a broker that has its data, or accept the loss with `ottla partitions recover {topic}`.")
+                format!("Start a broker that has its data, or accept the loss with `ottla partitions recover {topic}`. If no replica's broker is running, first run `ottla brokers unregister ID` for each one that is still registered.")
             }
             Self::NoBroker => {
                 format!("Add a broker, or lower the replication factor with `ottla topics set-replication-factor {topic} FACTOR`.")

@@ -199,7 +199,7 @@ async fn describe(mut client: Admin, ids: Vec<i32>, format: Format) -> anyhow::R
     rows.print_if_any(format);
     if let Some((id, name)) = aside {
         eprint_line!(
-            "A stray replica is kept until its topic is deleted, and is reused if it is assigned here again. To \
+            "A stray replica is kept until its topic is deleted, and may be reused if it is assigned here again. To \
              delete one permanently, run: ottla brokers remove-stray {id} {name}"
         );
     }

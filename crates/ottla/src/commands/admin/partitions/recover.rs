@@ -51,7 +51,7 @@ struct LeaderlessPartition {
     topic: String,
     description: PartitionDescription,
     replicas: Vec<(i32, ReplicaState)>,
-    /// The broker that gets an empty replica, if every replica's broker is down.
+    /// The broker that gets an empty replica, if every replica's broker is unregistered.
     substitute: Option<i32>,
 }
 
@@ -74,7 +74,8 @@ impl Recover {
         }
         ensure!(
             !chosen.is_empty(),
-            "no broker with a replica responds: start one of them"
+            "no broker with a replica responds: start one of them. If they are gone for good, run `ottla brokers \
+             unregister ID` for each, then run this command again"
         );
         confirm(self.yes)?;
         let request = AdminRecoverPartitionsRequest {
@@ -135,10 +136,9 @@ impl Recover {
     }
 }
 
-/// Spreads the partitions whose brokers are all fenced or unregistered over the running brokers, emptiest first. A broker
-/// that is running but did not respond may have records, so its partitions get no substitute.
+/// Spreads the partitions whose brokers are all unregistered over the running brokers, emptiest first. A registered broker
+/// may come back with its records, so its partitions get no substitute.
 fn choose_substitutes(cases: &mut [LeaderlessPartition], mut brokers: Vec<BrokerNode>, drained: &[i32]) {
-    brokers.retain(|broker| !broker.fenced);
     for case in cases.iter_mut().filter(|case| case.choice().is_none()) {
         if brokers
             .iter()
@@ -146,7 +146,9 @@ fn choose_substitutes(cases: &mut [LeaderlessPartition], mut brokers: Vec<Broker
         {
             continue;
         }
-        let candidates = brokers.iter_mut().filter(|broker| !broker.in_controlled_shutdown);
+        let candidates = brokers
+            .iter_mut()
+            .filter(|broker| !broker.fenced && !broker.in_controlled_shutdown);
         if let Some(broker) =
             candidates.min_by_key(|broker| (drained.contains(&broker.broker_id), broker.replicas))
         {
@@ -289,10 +291,19 @@ impl LeaderlessPartition {
             .map(|(broker, _)| broker.to_string())
             .collect();
         let lost = match choice {
-            None => "No leader can be elected until one of them is started.".to_owned(),
+            None => format!(
+                "No leader can be elected until one of them is started. If they are gone for good, unregister those that \
+                 are still registered ({}) and run this command again.",
+                silent
+                    .iter()
+                    .map(|id| format!("`ottla brokers unregister {id}`"))
+                    .collect::<Vec<_>>()
+                    .join(", ")
+            ),
             Some((leader, _)) if self.substitute.is_some() => format!(
-                "Broker {leader} will lead with an empty log. All records of the partition will be lost, even if broker {} \
-                 comes back. If it can be started, do that instead.",
+                "Broker {leader} will lead with an empty log. All records of the partition will be lost. If broker {} \
+                 can be started, do that instead. If it comes back later, it keeps the old records in a stray directory, which \
+                 `ottla brokers describe` lists and clients cannot read.",
                 silent.join(" or ")
             ),
             Some((leader, _)) if silent.is_empty() => {
@@ -334,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_whose_brokers_are_all_down_are_spread_over_the_others() {
+    fn partitions_whose_brokers_are_all_unregistered_are_spread_over_the_others() {
         let only_on = |broker| {
             let mut case = case(vec![(broker, ReplicaState::Silent("refused".to_owned()))]);
             case.description.replicas = vec![broker];
@@ -345,8 +356,8 @@ mod tests {
             fenced,
             ..BrokerNode::default()
         };
-        // Broker 1 is fenced, 9 is unregistered, 2 is drained, and 3 runs but did not respond.
-        let mut cases = [only_on(1), only_on(9), only_on(3)];
+        // Broker 1 is fenced, 8 and 9 are unregistered, 2 is drained, and 3 runs but did not respond.
+        let mut cases = [only_on(8), only_on(9), only_on(3), only_on(1)];
         let brokers = vec![
             broker(1, true),
             broker(2, false),
@@ -357,7 +368,8 @@ mod tests {
         let leaders = cases
             .each_ref()
             .map(|case| case.choice().map(|(leader, _)| leader));
-        assert_eq!(leaders, [Some(3), Some(4), None]);
+        assert_eq!(leaders, [Some(3), Some(4), None, None]);
+        assert!(cases[3].tell().contains("`ottla brokers unregister 1`"));
         assert!(
             cases[0]
                 .tell()
