@@ -2,8 +2,10 @@
 //!
 //! Lag in records is the distance from the committed offset to the partition's end, as in Kafka's tools. An assigned
 //! partition without a commit counts from its first offset. Lag in seconds is the age of the first record that the group
-//! can still read, estimated from earlier ends of the partition.
+//! can still read, estimated from earlier ends of the partition. Without a commit, only records appended since the
+//! assignment count for it.
 
+mod assigned;
 mod history;
 mod unread;
 
@@ -21,6 +23,7 @@ use crate::context::BrokerContext;
 use crate::http::{TransientSeries, label_value};
 use crate::metric_names;
 use crate::service::{ForwardingPolicy, Leaders};
+use assigned::AssignedAt;
 use coordinator::group::{GROUP_STATES, GroupLag, GroupShard};
 pub(crate) use history::LagHistory;
 use history::Measured;
@@ -41,6 +44,7 @@ pub(crate) async fn measure(broker: Arc<BrokerContext>, shown: TransientSeries, 
     let mut clock = tokio::time::interval(INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut ends, mut unread) = (Ends::default(), FirstUnread::default());
+    let mut assigned = AssignedAt::default();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -49,14 +53,14 @@ pub(crate) async fn measure(broker: Arc<BrokerContext>, shown: TransientSeries, 
         let shards = broker.groups.look_at_all(GroupShard::lag_view).await;
         let found: Vec<GroupLag> = shards.into_iter().flat_map(|view| view.groups).collect();
         report_groups(&found);
-        let positions: BTreeSet<Position> = found.iter().flat_map(positions).collect();
-        let places: BTreeSet<Place> = positions.iter().map(|(place, _)| place.clone()).collect();
+        let places: BTreeSet<Place> = found.iter().flat_map(positions).map(|(place, _)| place).collect();
         let (starts, latest) = tokio::join!(
             offsets_at(&broker, &places, At::Earliest(EarliestOffset {})),
             offsets_at(&broker, &places, At::Latest(LatestOffset {})),
         );
         let now = Instant::now();
-        let searches = unread.plan(now, positions, &starts, &latest);
+        assigned.update(&found, &latest);
+        let searches = unread.plan(now, unread_positions(&found, &assigned), &starts, &latest);
         let queries = searches.iter().map(|((place, _), from)| OffsetQuery {
             first_record_from: Some(*from),
             ..query(place, At::Earliest(EarliestOffset {}))
@@ -68,7 +72,7 @@ pub(crate) async fn measure(broker: Arc<BrokerContext>, shown: TransientSeries, 
             unread.record(now, position, result.offset);
         }
         ends.take(now, &places, latest);
-        let measured = measured(&found, &ends, &unread, now);
+        let measured = measured(&found, &ends, &assigned, &unread, now);
         // Replaces every series, so those of groups that are gone disappear.
         shown.show(&render(&measured));
         broker.lag_history.take(now, broker.clock.stamp_ms(), measured);
@@ -82,6 +86,12 @@ fn positions(group: &GroupLag) -> impl Iterator<Item = Position> + '_ {
         committed.map(|(topic, index, offset)| ((Arc::clone(topic), index.get()), Some(offset.get())));
     let uncommitted = group.uncommitted.iter();
     committed.chain(uncommitted.map(|(topic, index)| ((Arc::clone(topic), index.get()), None)))
+}
+
+/// The positions from which the groups' records count as unread.
+fn unread_positions(found: &[GroupLag], assigned: &AssignedAt) -> BTreeSet<Position> {
+    let of = |group| positions(group).filter_map(move |position| assigned.unread_from(group, &position));
+    found.iter().flat_map(of).collect()
 }
 
 fn report_groups(found: &[GroupLag]) {
@@ -117,11 +127,18 @@ async fn offsets_at(broker: &BrokerContext, places: &BTreeSet<Place>, at: At) ->
 }
 
 /// The lag of each group in the partitions whose offsets are known.
-fn measured(found: &[GroupLag], ends: &Ends, unread: &FirstUnread, now: Instant) -> Vec<Measured> {
+fn measured(
+    found: &[GroupLag],
+    ends: &Ends,
+    assigned: &AssignedAt,
+    unread: &FirstUnread,
+    now: Instant,
+) -> Vec<Measured> {
     let groups = found.iter().map(|group| {
         let places = positions(group).filter_map(|position| {
-            let (counted_from, first_unread) = unread.offsets(&position)?;
+            let (start, first_unread) = unread.offsets(&assigned.unread_from(group, &position)?)?;
             let (place, committed) = position;
+            let counted_from = committed.or(start)?;
             let lag = Lag {
                 records: ends.lag(&place, counted_from, now)?.records,
                 ..ends.lag(&place, first_unread, now)?
@@ -361,7 +378,7 @@ ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
         let mut unread = FirstUnread::default();
         let all = found.iter().flat_map(positions).collect();
         unread.plan(now, all, &BTreeMap::new(), &BTreeMap::new());
-        let page = |found| render(&measured(found, &ends, &unread, now));
+        let page = |found| render(&measured(found, &ends, &AssignedAt::default(), &unread, now));
         assert_eq!(page(&found), shown);
         // The group has died, or is another broker's by now.
         assert!(!page(&found[1..]).contains("group=\"g\""));
@@ -371,7 +388,7 @@ ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
     #[test]
     fn lag_counts_uncommitted_partitions_and_only_readable_records_age() {
         let (ends, place, now) = sampled(&[100, 200, 300]);
-        let lag = |committed: Option<i64>, start, first_record| {
+        let lag_since = |assigned_at, committed: Option<i64>, start, first_record| {
             let (topic, index) = (Arc::clone(&place.0), PartitionIndex(0));
             let mut group = GroupLag {
                 group: "g".into(),
@@ -387,12 +404,28 @@ ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
             }
             let at = |offset| BTreeMap::from([(place.clone(), offset)]);
             let mut unread = FirstUnread::default();
-            for (position, _) in unread.plan(now, positions(&group).collect(), &at(start), &at(300)) {
+            let (found, mut assigned) = ([group], AssignedAt::default());
+            assigned.update(&found, &at(assigned_at));
+            assigned.update(&found, &BTreeMap::new());
+            assigned.update(&found, &at(300));
+            for (position, _) in unread.plan(now, unread_positions(&found, &assigned), &at(start), &at(300)) {
                 unread.record(now, &position, Some(first_record));
             }
-            let (_, _, lag) = measured(&[group], &ends, &unread, now)[0].places[0];
+            let (_, _, lag) = measured(&found, &ends, &assigned, &unread, now)[0].places[0];
             (lag.records, lag.unread, lag.behind.as_secs())
         };
+        assert_eq!(
+            lag_since(300, None, 0, 0),
+            (300, 0, 0),
+            "it may have started at the end"
+        );
+        assert_eq!(
+            lag_since(250, None, 0, 250),
+            (300, 50, 5),
+            "records since the assignment"
+        );
+        assert_eq!(lag_since(900, None, 0, 0), (300, 0, 0), "a new log");
+        let lag = |committed, start, first_record| lag_since(0, committed, start, first_record);
         assert_eq!(lag(None, 200, 200), (100, 100, 10), "no commit");
         assert_eq!(lag(Some(299), 0, 300), (1, 0, 0), "only a marker");
         assert_eq!(lag(Some(10), 300, 300), (290, 0, 0), "everything is deleted");

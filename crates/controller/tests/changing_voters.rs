@@ -316,7 +316,9 @@ async fn the_next_leader_finishes_an_addition() {
     let code = i32::from(ErrorCode::InvalidRequest.code());
     assert_eq!(refused.code, code, "{}", refused.message);
     assert!(
-        refused.message.contains(&leader.to_string()),
+        refused
+            .message
+            .contains(&format!("controller {leader} does not respond")),
         "{}",
         refused.message
     );

@@ -71,7 +71,12 @@ impl Diagnostics {
         for log in directory.logs.iter().filter(|log| log.size_bytes > 0) {
             *topics.entry(log.topic.as_str()).or_default() += log.size_bytes;
         }
-        let largest = topics.into_iter().max_by_key(|&(_, bytes)| bytes);
+        // Operators cannot shrink or delete an internal topic, so one is named only if the disk holds nothing else.
+        let is_user_topic =
+            |topic| !matches!(topic, protocol::CONSUMER_OFFSETS | protocol::TRANSACTION_STATE);
+        let largest = topics
+            .into_iter()
+            .max_by_key(|&(topic, bytes)| (is_user_topic(topic), bytes));
         Some(DiskDiagnosis {
             path: directory.path.display().to_string(),
             usable_bytes: directory.space.as_ref().ok()?.usable_bytes,

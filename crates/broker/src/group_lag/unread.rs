@@ -79,10 +79,10 @@ impl FirstUnread {
         }
     }
 
-    /// The offset from which lag in records counts, and the offset of the first unread record.
-    pub(super) fn offsets(&self, position: &Position) -> Option<(i64, i64)> {
+    /// The partition's first offset, once known, and the offset of the first unread record.
+    pub(super) fn offsets(&self, position: &Position) -> Option<(Option<i64>, i64)> {
         let progress = self.0.get(position)?;
-        Some((position.1.or(progress.start)?, progress.next))
+        Some((progress.start, progress.next))
     }
 }
 

@@ -17,12 +17,16 @@ use metadata::configs::{
 
 use crate::{config::ConnectionLimits, session::ImageStore};
 
+/// The way back from a limit that keeps out the administrator who would raise it.
+const RUNTIME_LIMIT_ADVICE: &str = "if this limit was set at runtime and keeps administrators out, restart one broker with \
+     `--set ottla.dynamic.connection.limits.enable=false` and correct it through that broker";
+
 /// Why a connection is closed as soon as it was accepted.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub(super) enum Refused {
-    #[error("max.connections={0} are open")]
+    #[error("max.connections={0} are open; {RUNTIME_LIMIT_ADVICE}")]
     Total(usize),
-    #[error("max.connections.per.ip={0} are open from this address")]
+    #[error("max.connections.per.ip={0} are open from this address; {RUNTIME_LIMIT_ADVICE}")]
     PerAddress(usize),
     #[error("max.connections={0} are open at this listener")]
     Listener(usize),
@@ -31,7 +35,7 @@ pub(super) enum Refused {
          lower max.connections"
     )]
     Descriptors { open: usize },
-    #[error("more than connection_creation_rate={0} a second come from this address")]
+    #[error("more than connection_creation_rate={0} a second come from this address; {RUNTIME_LIMIT_ADVICE}")]
     TooFast(f64),
 }
 
@@ -268,6 +272,17 @@ mod tests {
         let again = gate.admit(mapped).unwrap();
         drop(again);
         assert_eq!(gate.open.lock().by_address[&one], 1);
+    }
+
+    #[test]
+    fn limits_that_can_be_set_at_runtime_name_the_way_back() {
+        for refused in [Refused::Total(1), Refused::PerAddress(1), Refused::TooFast(1.0)] {
+            let text = refused.to_string();
+            assert!(
+                text.contains("ottla.dynamic.connection.limits.enable=false"),
+                "{text}"
+            );
+        }
     }
 
     #[test]

@@ -22,6 +22,17 @@ const MAX_LAG: u64 = 100;
 /// Between two looks at a quorum in which something else has to happen first.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
+/// Names the controllers that do not respond, and the next step.
+fn not_responding(controllers: &[BrokerId]) -> String {
+    match controllers {
+        [id] => format!("controller {id} does not respond: start it, or remove it first if it is gone"),
+        _ => format!(
+            "controllers {} do not respond: start them, or first remove those that are gone",
+            super::bootstrap::ids(controllers)
+        ),
+    }
+}
+
 /// Why the quorum did not change, or did not in time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum QuorumChangeError {
@@ -36,9 +47,8 @@ pub(crate) enum QuorumChangeError {
     Refused(#[from] VoterChangeError),
     /// Nothing could be committed without them.
     #[error(
-        "the controllers that would be left need more than one of them that answers, and {silent} do not: start them, or \
-         remove those that are gone first",
-        silent = super::bootstrap::ids(.0)
+        "the remaining controllers would have no majority, because {}",
+        not_responding(.0)
     )]
     NoMajority(Vec<BrokerId>),
     /// An earlier change is not committed, or this leader has committed nothing yet.

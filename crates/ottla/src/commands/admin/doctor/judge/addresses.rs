@@ -142,8 +142,9 @@ fn unreachable(failure: &ConnectFailure, address: &str, source: Source, security
         ConnectFailure::Closed => fault(
             source.check(),
             failure,
-            "Look in the broker's log for a limit on connections or open files. If it has none, a proxy or another \
-             server has this port.",
+            "Look in the broker's log for a limit on connections or open files. If a limit that was set at runtime \
+             keeps you out, restart one broker with `--set ottla.dynamic.connection.limits.enable=false` and correct the \
+             limit through that broker. If the log shows no limit, a proxy or another server has this port.",
         ),
         ConnectFailure::OtherService => fault(source.check(), failure, format!("Correct {setting}.")),
         ConnectFailure::Refused | ConnectFailure::TimedOut | ConnectFailure::Other(_) => fault(

@@ -108,7 +108,13 @@ fn full_disk(cluster: &Cluster, problem: &HealthProblem) -> Finding {
         .filter(|(id, _)| problem.broker_id == Some(id.get()));
     let largest = own
         .flat_map(|(_, diagnosis)| &diagnosis.disks)
-        .filter_map(|disk| Some(format!("{} in {}", disk.largest_topic.as_ref()?, disk.path)));
+        .filter_map(|disk| {
+            Some(format!(
+                "{} in {}",
+                super::resources::shrinkable_topic(disk)?,
+                disk.path
+            ))
+        });
     let largest = listed(largest);
     if !largest.is_empty() {
         found.next_step = format!("{} Largest topic: {largest}.", found.next_step);

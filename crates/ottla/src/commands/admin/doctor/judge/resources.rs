@@ -1,6 +1,7 @@
 //! Checks disk space, open files and certificate expiry.
 
 use protocol::grpc::v1::{DiskDiagnosis, NodeProcess};
+use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 
 use super::names::{Node, capitalized};
 use super::peers::voters;
@@ -62,18 +63,34 @@ fn open_files(node: Node, process: Option<&NodeProcess>, report: &mut Report) {
     }
 }
 
+/// The disk's largest topic, unless it is an internal one, which operators cannot shrink or delete.
+pub(super) fn shrinkable_topic(disk: &DiskDiagnosis) -> Option<&str> {
+    let largest = disk.largest_topic.as_deref();
+    largest.filter(|&topic| !matches!(topic, CONSUMER_OFFSETS | TRANSACTION_STATE))
+}
+
 fn filling(node: Node, disk: &DiskDiagnosis) -> Option<Finding> {
     let seconds = disk.usable_bytes as f64 / disk.growth_bytes_per_second?;
-    let (path, largest) = (&disk.path, disk.largest_topic.as_ref()?);
-    (seconds < FULL_WITHIN_SECONDS).then(|| Finding {
+    let path = &disk.path;
+    let (largest, next_step) = match shrinkable_topic(disk) {
+        Some(topic) => (
+            format!("; largest topic: {topic}"),
+            format!("Shorten retention.ms or retention.bytes of {topic}, or add disks or brokers."),
+        ),
+        None => (
+            String::new(),
+            "Free space on it, or add disks or brokers.".to_owned(),
+        ),
+    };
+    (disk.largest_topic.is_some() && seconds < FULL_WITHIN_SECONDS).then(|| Finding {
         level: Level::Warning,
         check: Check::Disk,
         subject: format!("{path} of {node}"),
         problem: format!(
-            "The disk under {path} of {node} is full in {}; largest topic: {largest}.",
+            "The disk under {path} of {node} is full in {}{largest}.",
             units::duration(seconds)
         ),
-        next_step: format!("Shorten retention.ms or retention.bytes of {largest}, or add disks or brokers."),
+        next_step,
     })
 }
 

@@ -185,6 +185,23 @@ fn a_dead_bootstrap_server_is_critical_only_without_another() {
 }
 
 #[test]
+fn a_closed_connection_names_the_way_back_from_a_runtime_limit() {
+    let report = judge(&Observation {
+        security: ClientSecurity::default(),
+        bootstrap: vec![Contact {
+            outcome: Outcome::Unreachable(ConnectFailure::Closed),
+            ..contact(1)
+        }],
+        cluster: None,
+    });
+    let advice = &report.findings[0].next_step;
+    assert!(
+        advice.contains("ottla.dynamic.connection.limits.enable=false"),
+        "{advice}"
+    );
+}
+
+#[test]
 fn a_controller_that_some_broker_reaches_counts_for_the_quorum() {
     let found = report(|cluster| seen(cluster, &[1, 3], 102, fails_at(PeerStep::Dns))).findings;
     let found: Vec<_> = found.iter().map(|found| (found.check, &*found.problem)).collect();
@@ -279,6 +296,19 @@ fn what_runs_out_is_reported_from_its_threshold_on() {
             "Controller 101 has 820 of 1,024 files open.",
         ]
     );
+}
+
+#[test]
+fn an_internal_topic_is_not_offered_for_shrinking() {
+    let found = problems(|cluster| {
+        diagnosis(cluster, 1).disks = vec![DiskDiagnosis {
+            path: "/data".to_owned(),
+            usable_bytes: 5 * 3600,
+            growth_bytes_per_second: Some(1.0),
+            largest_topic: Some(protocol::CONSUMER_OFFSETS.to_owned()),
+        }];
+    });
+    assert_eq!(found, ["The disk under /data of broker 1 is full in 5 h."]);
 }
 
 #[test]

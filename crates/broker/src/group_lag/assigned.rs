@@ -1,0 +1,38 @@
+//! Where a group is assumed to be in a partition that it is assigned but has not committed for.
+//!
+//! A consumer with `auto.offset.reset=latest` skips the existing records and has nothing to commit until a new one arrives.
+//! The broker cannot see that setting, so only records appended after it first saw the assignment count as unread.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use coordinator::group::GroupLag;
+
+use super::{Place, Position};
+
+/// By group, the end of each such partition when the assignment was first seen.
+#[derive(Debug, Default)]
+pub(super) struct AssignedAt(BTreeMap<String, BTreeMap<Place, i64>>);
+
+impl AssignedAt {
+    /// Takes the current assignments and forgets all others. `ends` lacks the partitions whose leaders did not respond.
+    pub(super) fn update(&mut self, groups: &[GroupLag], ends: &BTreeMap<Place, i64>) {
+        let mut before = std::mem::take(&mut self.0);
+        for group in groups.iter().filter(|group| !group.uncommitted.is_empty()) {
+            let known = before.remove(group.group.as_str()).unwrap_or_default();
+            let offsets = group.uncommitted.iter().filter_map(|(topic, index)| {
+                let place = (Arc::clone(topic), index.get());
+                // An end that moves back means a new or truncated log.
+                let offset = *known.get(&place).into_iter().chain(ends.get(&place)).min()?;
+                Some((place, offset))
+            });
+            self.0.insert(group.group.as_str().to_owned(), offsets.collect());
+        }
+    }
+
+    /// The position from which the group's records count as unread; `None` until the partition's end is known.
+    pub(super) fn unread_from(&self, group: &GroupLag, (place, committed): &Position) -> Option<Position> {
+        let offset = committed.or_else(|| self.0.get(group.group.as_str())?.get(place).copied())?;
+        Some((place.clone(), Some(offset)))
+    }
+}
