@@ -168,7 +168,7 @@ impl Cluster {
     /// Restarts the partition with an empty log on `leader`, like `ottla partitions recover` when its brokers are gone.
     pub(crate) fn reset_log(&self, tp: TopicPartition, leader: BrokerId) {
         self.change(tp, |record| {
-            (record.replicas, record.directories) = (vec![leader], vec![DirectoryId::ZERO])
+            (record.replicas, record.directories) = (vec![leader], vec![DirectoryId::ZERO]);
         });
         self.elect(tp, leader, &[leader]);
         let mut image = self.image.lock();
