@@ -132,9 +132,7 @@ pub(super) fn block_on<T>(command: impl Future<Output = T>) -> anyhow::Result<T>
 
 #[cfg(test)]
 mod tests {
-    use axum::body::Body;
-    use axum::http::{Response, Uri};
-    use protocol::grpc::v1::ListTopicsRequest;
+    use protocol::grpc::v1::{DescribeListenerResponse, ListTopicsRequest};
     use tokio::net::TcpListener;
     use tonic::transport::Server;
     use tonic::transport::server::TcpIncoming;
@@ -144,13 +142,20 @@ mod tests {
 
     /// Serves DescribeListener, or rejects it if `stale` is `None`. Other calls fail with `name` as the message.
     async fn broker(name: &'static str, stale: Option<bool>) -> String {
-        let respond = move |uri: Uri| {
-            let Some(stale_metadata) = stale.filter(|_| uri.path().ends_with("/DescribeListener")) else {
-                return std::future::ready(Status::unavailable(name).into_http::<Body>());
+        let respond = move |request: axum::extract::Request| async move {
+            let is_probe = request.uri().path().ends_with("/DescribeListener");
+            let Some(stale_metadata) = stale.filter(|_| is_probe) else {
+                return Status::unavailable(name).into_http::<tonic::body::Body>();
             };
-            // A gRPC frame of two bytes: field 8, `stale_metadata`.
-            let frame = vec![0, 0, 0, 0, 2, 8 << 3, u8::from(stale_metadata)];
-            std::future::ready(Response::new(Body::from(frame)))
+            let describe = tower::service_fn(move |_: tonic::Request<DescribeListenerRequest>| {
+                std::future::ready(Ok::<_, Status>(Response::new(DescribeListenerResponse {
+                    stale_metadata,
+                    ..DescribeListenerResponse::default()
+                })))
+            });
+            let codec =
+                tonic_prost::ProstCodec::<DescribeListenerResponse, DescribeListenerRequest>::default();
+            tonic::server::Grpc::new(codec).unary(describe, request).await
         };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("bound").to_string();
