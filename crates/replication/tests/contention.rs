@@ -39,7 +39,7 @@ async fn acknowledged_records_keep_their_offsets_through_elections() {
                         }
                         // There is briefly no leader. A record with an unknown outcome may appear twice.
                         Err(PartitionAppendError::Role(RoleError::NotLeader)) => {
-                            tokio::task::yield_now().await
+                            tokio::task::yield_now().await;
                         }
                         Err(other) => panic!("{other}"),
                     }

@@ -95,7 +95,7 @@ pub(super) async fn note_registration(
     match tokio::task::spawn_blocking(move || logs.losses_are_known()).await {
         Ok(Ok(())) | Err(_) => {}
         Ok(Err(error)) => {
-            warn!(%error, "after an unclean shutdown, the next start will assume that unflushed data was lost")
+            warn!(%error, "after an unclean shutdown, the next start will assume that unflushed data was lost");
         }
     }
 }

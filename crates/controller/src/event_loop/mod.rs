@@ -352,7 +352,7 @@ impl EventLoop {
             (CommitWaiter::Nobody, _) => {}
             (CommitWaiter::ResponseCallback(answer), _) => answer(CommitOutcome::Committed(offset)),
             (CommitWaiter::Session(pending), Some(active)) => {
-                active.begin_session(*pending, offset, image, now)
+                active.begin_session(*pending, offset, image, now);
             }
             (waiting @ CommitWaiter::Session(_), None) => waiting.fail(CommitOutcome::NotController),
         }

@@ -242,7 +242,7 @@ impl Stream {
                 .follower
                 .on_appended(partition, generation, bytes, appended, now),
             Some(Done::Repaired { partition, repaired }) => {
-                self.follower.on_repaired(partition, repaired, now)
+                self.follower.on_repaired(partition, repaired, now);
             }
             None => {}
         }
