@@ -1,4 +1,4 @@
-//! What the balancer says of itself, in the words of the administration service.
+//! Converts the balancer's report to the admin service's protobuf types.
 
 use metadata::ClusterImage;
 use protocol::{
@@ -8,7 +8,7 @@ use protocol::{
 
 use crate::decisions::Balance;
 
-/// Topics by their names, as `image` has them: what is gone is left out.
+/// Converts `balance`, taking topic names from `image`. Deleted topics are omitted.
 pub(crate) fn describe(balance: &Balance, image: &ClusterImage) -> v1::Balance {
     let name = |tp: TopicPartition| Some(image.topics.get(&tp.topic_id)?.name.to_string());
     let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect();

@@ -1,4 +1,4 @@
-//! A controller, started and stopped as one thing.
+//! Starts and stops a controller.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -32,37 +32,38 @@ use crate::session_service::SessionService;
 /// The largest request from a broker.
 const MAX_MESSAGE: usize = 16 << 20;
 
-/// What a controller is started with.
+/// The configuration of a controller.
 #[derive(Clone, Debug)]
 pub struct ControllerConfig {
     /// Its `node.id`.
     pub node_id: BrokerId,
-    /// The cluster it must have been formatted for; `None` takes what the directory says.
+    /// The expected cluster id. `None` accepts the id stored in the log directory.
     pub cluster_id: Option<ClusterId>,
-    /// This run of the process.
+    /// The id of this run of the process.
     pub incarnation: IncarnationId,
-    /// Where its vote and the metadata log live; formatted.
+    /// The formatted directory that holds the vote and the metadata log.
     pub log_dir: PathBuf,
     /// `controller.quorum.voters`: each voter's id and `host:port` of its internal port.
     pub voters: Vec<(BrokerId, String)>,
-    /// `host:port` where others reach this controller.
+    /// The `host:port` at which other nodes reach this controller.
     pub address: String,
     /// `broker.session.timeout.ms`.
     pub session_timeout: Duration,
-    /// `leader.imbalance.check.interval.seconds`; `None` where `auto.leader.rebalance.enable=false`.
+    /// `leader.imbalance.check.interval.seconds`; `None` if `auto.leader.rebalance.enable=false`.
     pub rebalance_interval: Option<Duration>,
-    /// The node's own configuration: defaults of topics.
+    /// The node's static configuration, which supplies topic defaults.
     pub defaults: NodeDefaults,
-    /// Raft's timings and bounds.
+    /// Raft's timeouts and limits.
     pub raft: RaftSettings,
-    /// The way to other nodes.
+    /// Opens connections to other nodes.
     pub dialer: Dialer,
 }
 
 /// Why a controller did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A controller never formats by itself: one whose disk vanished must not come back blank and vote.
+    /// The directory is not formatted. A controller never formats it automatically, because one that lost its disk must
+    /// not come back empty and vote.
     #[error(
         "{log_dir} is not formatted. A controller is formatted once, by hand: \
          run `ottla format --cluster-id <ID>` with this node's configuration, then start again. If this \
@@ -76,7 +77,7 @@ pub enum StartError {
     /// The directory belongs to another node or cluster, or its identity cannot be read.
     #[error(transparent)]
     Identity(#[from] MetaPropertiesError),
-    /// The directory's identity names no cluster.
+    /// The directory's `meta.properties` has no cluster id.
     #[error(
         "{log_dir} is formatted without a cluster id: run `ottla format --cluster-id <ID>`",
         log_dir = log_dir.display()
@@ -85,7 +86,7 @@ pub enum StartError {
         /// The directory.
         log_dir: PathBuf,
     },
-    /// What `ottla format --add-scram` left cannot be used.
+    /// The credentials stored by `ottla format --add-scram` cannot be used.
     #[error(transparent)]
     FirstCredentials(#[from] FirstCredentialsError),
     /// Raft did not start.
@@ -98,8 +99,9 @@ pub enum StartError {
 pub struct Controller;
 
 impl Controller {
-    /// Starts a controller over its formatted directory. Its services must be mounted on its internal
-    /// port at once: [`ControllerHandle::routes`]. It runs until `stop`, then [`ControllerHandle::stopped`].
+    /// Starts a controller on its formatted directory. The caller must serve [`ControllerHandle::routes`] on the
+    /// internal port immediately. The controller runs until `stop` is cancelled; then await
+    /// [`ControllerHandle::stopped`].
     pub async fn start(
         config: ControllerConfig,
         stop: CancellationToken,
@@ -204,34 +206,34 @@ impl fmt::Debug for ControllerHandle {
 }
 
 impl ControllerHandle {
-    /// Who this controller is.
+    /// This controller's identity.
     pub fn identity(&self) -> &Arc<NodeIdentity> {
         &self.identity
     }
 
-    /// Who is active, as this controller knows it, now and later. `failed` is set when this controller's
-    /// Raft has stopped for good: the process should end, loudly.
+    /// Watches which controller is active, as far as this one knows. `failed` is set when this controller's Raft has
+    /// stopped permanently; the process should then exit with an error.
     pub fn active(&self) -> watch::Receiver<ActiveView> {
         self.active.clone()
     }
 
-    /// Why this controller takes no part in a quorum, and what to do; `None` where it does, or waits for a
-    /// majority alone.
+    /// Watches why this controller has not joined a quorum, and what the operator can do. `None` if it has joined, or
+    /// is only waiting for a majority.
     pub fn waits(&self) -> watch::Receiver<Option<String>> {
         self.waits.clone()
     }
 
-    /// Whether this controller was recovered, and needs nothing but the brokers' responses to become active.
+    /// Watches whether this controller, after a quorum recovery, needs only the brokers' responses to become active.
     pub fn awaits_brokers(&self) -> watch::Receiver<bool> {
         self.awaits_brokers.clone()
     }
 
-    /// Who votes, and where; empty while the metadata log does not say.
+    /// Watches the voters and their addresses. The list is empty until the metadata log records them.
     pub fn voters(&self) -> watch::Receiver<Vec<QuorumVoter>> {
         self.voters.clone()
     }
 
-    /// The committed image, now and later.
+    /// Watches the committed image.
     pub fn images(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.images.clone()
     }
@@ -244,8 +246,7 @@ impl ControllerHandle {
             .add_service(NodeServer::new(self.node_service.clone()))
     }
 
-    /// As [`ControllerHandle::routes`] without `Node`, for a process that is a broker too and answers
-    /// probes itself.
+    /// Like [`ControllerHandle::routes`] but without `Node`, for a combined process whose broker responds to probes.
     pub fn routes_beside_broker(&self) -> Routes {
         self.routes.clone()
     }
@@ -260,7 +261,7 @@ impl ControllerHandle {
     }
 }
 
-/// Who the controller on a formatted directory is.
+/// Reads and validates the controller's identity from its formatted directory.
 async fn identify(
     (log_dir, node_id, cluster_id): (&Path, BrokerId, Option<&ClusterId>),
     incarnation: IncarnationId,

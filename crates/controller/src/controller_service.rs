@@ -1,5 +1,5 @@
-//! What brokers ask of the active controller. Each request is decided in the event loop and answered
-//! when its decision is committed.
+//! Serves brokers' requests to the active controller. The event loop decides each request, and the response is sent
+//! once the decision is committed.
 
 mod majority;
 mod voters;
@@ -36,10 +36,9 @@ use crate::feature_survey;
 use crate::identity::NodeIdentity;
 use crate::raft::RaftNode;
 
-/// The longest that a request waits for its commit: a quorum that is silent for longer will not answer
-/// this request any more.
+/// How long a request waits for its commit. After that, its outcome is reported as unknown.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The longest that a reply is held back until every live broker shows the result.
+/// The maximum time that a response waits for every live broker to apply the result.
 const VISIBLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serves `ottla.v1.Controller`.
@@ -58,7 +57,7 @@ pub(crate) struct ControllerService {
     started: Instant,
 }
 
-/// A decision's result, or the error that the whole request is refused with.
+/// A decision's outcome, or the error that rejects the whole request.
 type Decided<R> = Result<Outcome<R>, KafkaError>;
 
 impl ControllerService {
@@ -81,7 +80,7 @@ impl ControllerService {
         }
     }
 
-    /// Has the loop decide and waits for the commit. The header says whether there is a result.
+    /// Runs `decision` in the event loop and waits for the commit. If there is no result, the header has the error.
     async fn decide<R: Send + 'static>(
         &self,
         decision: impl FnOnce(View<'_>) -> Decided<R> + Send + 'static,
@@ -106,7 +105,7 @@ impl ControllerService {
             Ok((Ok(reply), offset)) => Ok((header(decisions::success(), offset), Some(reply))),
             Ok((Err(error), offset)) => Ok((header(error, offset), None)),
             Err(error @ CallError::NotController) => Ok((self.not_active(&error), None)),
-            // A stopping loop answers what it still has; what it had not taken was not decided.
+            // A stopping loop responds to every request that it has taken, so this one was not decided.
             Err(error @ CallError::Stopping) => Ok((self.not_active(&error), None)),
             Err(error @ CallError::OutcomeUnknown) => Err(Status::unknown(error.to_string())),
             Err(error @ CallError::Contradiction(_)) => {
@@ -116,7 +115,7 @@ impl ControllerService {
         }
     }
 
-    /// [`Self::decide`], and then waits until every live broker goes by the result.
+    /// Like [`Self::decide`], but also waits until every live broker has applied the result.
     async fn decide_visibly<R: Default + Send + 'static>(
         &self,
         timeout_ms: u32,
@@ -142,13 +141,13 @@ impl ControllerService {
         }
     }
 
-    /// Waits until every live broker shows what was committed at `offset`. A broker that does not keep up
-    /// delays the reply until the request's time is up, and no longer: the result holds all the same.
+    /// Waits until every live broker has applied the header's committed offset. A lagging broker delays the response
+    /// only until the request's timeout; the result is committed either way.
     async fn visible(&self, header: &ControllerReplyHeader, timeout_ms: u32) {
         let mut applied = self.applied.clone();
         let offset = Offset(header.committed_offset);
         let limit = Duration::from_millis(timeout_ms.into()).min(VISIBLE_TIMEOUT);
-        // An error means that the loop is gone, or that the time is up.
+        // An error means that the loop has stopped or the timeout has expired.
         let _ = timeout(limit, applied.wait_for(|applied| applied.everywhere(offset))).await;
     }
 }

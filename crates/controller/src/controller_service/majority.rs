@@ -21,7 +21,7 @@ impl ControllerService {
         let mut stopping = self.stopping.lock().await;
         let image = self.images.borrow().clone();
         let voters = self.voter_ids();
-        // The last running node needs no quorum after it.
+        // The last running node may stop, because no other node needs the quorum.
         let is_needed = voters.contains(&node)
             && (voters.len() > 1
                 || image

@@ -1,7 +1,8 @@
-//! Controllers are added to the quorum, and removed from it (KIP-853).
+//! Adds controllers to the quorum and removes them (KIP-853).
 //!
-//! Nothing is decided in the event loop: who votes is Raft's own, and it refuses whoever does not lead. The newcomer is
-//! asked who it is before anything is proposed: a typing error in an address must not cost the quorum a vote.
+//! These requests bypass the event loop: Raft owns the voter set and rejects changes on a node that is not the leader.
+//! A new controller is probed for its identity before anything is proposed, so that a mistyped address cannot add an
+//! unreachable voter.
 
 use std::time::Duration;
 
@@ -22,16 +23,16 @@ use crate::identity::Peer;
 use crate::prober;
 use crate::raft::{QuorumChangeError, Voter, VoterChangeError};
 
-/// The longest that a change waits for earlier ones and its own commit.
+/// How long a voter change waits for earlier changes and for its own commit.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest that an addition waits for the newcomer.
+/// The maximum time that adding a voter waits for the new controller.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How long a newcomer may take to answer: it may still be starting.
+/// How long the new controller has to respond to the probe. It may still be starting.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
-/// What the request is refused with.
+/// The error that rejects a request.
 type Refused = KafkaError;
 
 /// A controller that may be added.
@@ -42,7 +43,7 @@ struct CandidateVoter {
 }
 
 impl ControllerService {
-    /// Adds the controller that answers at an address.
+    /// Adds the controller that responds at the request's address.
     pub(super) async fn add_to_quorum(&self, request: AddVoterRequest) -> AddVoterReply {
         let timeout = Duration::from_millis(request.timeout_ms.into()).min(JOIN_TIMEOUT);
         let deadline = Instant::now() + timeout;
@@ -71,7 +72,7 @@ impl ControllerService {
         reply
     }
 
-    /// Removes a controller, whether it lives or not.
+    /// Removes a controller, whether or not it is running.
     pub(super) async fn remove_from_quorum(&self, request: &RemoveVoterRequest) -> RemoveVoterReply {
         let header = match self.may_change() {
             Ok(_) => {
@@ -104,7 +105,8 @@ impl ControllerService {
         self.node.remove_voter(node_id, directory, deadline).await
     }
 
-    /// Whether this controller is active, and the cluster has agreed that its voters may change. The image says so.
+    /// Checks that this controller is active and that the cluster's `kraft.version` allows voter changes. Returns the
+    /// current image.
     fn may_change(&self) -> Result<ClusterImage, ControllerReplyHeader> {
         if !self.active.borrow().is_self {
             return Err(self.not_active(&CallError::NotController));
@@ -132,7 +134,7 @@ impl ControllerService {
         }
     }
 
-    /// Asks who answers at the address, and whether that controller can be added.
+    /// Probes the request's address and validates the controller that responds.
     async fn introduce(
         &self,
         image: &ClusterImage,
@@ -147,7 +149,7 @@ impl ControllerService {
                 Ok(reply) => break reply,
                 Err(status) => status,
             };
-            // One that refuses to talk will not change its mind.
+            // A rejected handshake is permanent, so it is not retried.
             let code = match status.code() {
                 Code::FailedPrecondition | Code::InvalidArgument => ErrorCode::InvalidRequest,
                 _ if Instant::now() + ASK_AGAIN < deadline => {
@@ -179,7 +181,7 @@ fn refusal(error: &QuorumChangeError) -> KafkaError {
     kafka_error(code, error.to_string())
 }
 
-/// Whether who answered is the controller that is meant, and can vote in this quorum.
+/// Validates that the responding node is the requested controller and can vote in this quorum.
 fn judge(
     service: &ControllerService,
     image: &ClusterImage,

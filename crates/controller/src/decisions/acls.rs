@@ -1,4 +1,4 @@
-//! ACLs are added and removed.
+//! Creates and deletes ACLs.
 
 use std::collections::BTreeSet;
 
@@ -18,14 +18,13 @@ use super::{
     success,
 };
 
-/// How many ACLs, credentials or quotas one request changes at most, as in Kafka.
+/// The maximum number of ACLs, credentials or quotas that one request may change, as in Kafka.
 pub const MAX_ACCESS_CHANGES: usize = 10_000;
 
-/// How many ACLs the filters of one request are held against at most, each ACL counted for each filter. It takes a
-/// moment in which the controller does nothing else.
+/// The maximum number of filter-to-ACL comparisons in one request. The controller does nothing else while it compares.
 const MAX_COMPARISONS: usize = 20_000_000;
 
-/// Refuses what only nodes of this version could read, and what is too much at a time.
+/// Rejects a request if the cluster's `metadata.version` does not support it, or if it has too many changes.
 pub(super) fn check_request(image: &ClusterImage, changes: usize) -> Result<(), AccessError> {
     match image.metadata_version() {
         level if level < ACCESS_CONTROL => Err(AccessError::Level(level)),
@@ -34,8 +33,8 @@ pub(super) fn check_request(image: &ClusterImage, changes: usize) -> Result<(), 
     }
 }
 
-/// Adds ACLs, each validated by itself. One that exists is a success, as in Kafka. If the new ACLs on the cluster would
-/// together lock out the last administrator, all of those are rejected.
+/// Creates ACLs, validating each separately. Creating an existing ACL succeeds, as in Kafka. If the new ACLs on the
+/// cluster resource would together lock out the last administrator, all of them are rejected.
 pub fn create_acls(view: View<'_>, request: &CreateAclsRequest) -> Outcome<Vec<KafkaError>> {
     let checked = check_request(view.image, request.acls.len());
     let acls = request.acls.iter();
@@ -68,8 +67,9 @@ fn valid(wish: &Acl) -> Result<AclBinding, AccessError> {
     Ok(acl)
 }
 
-/// Removes the ACLs that filters mean. One that two filters mean is named by both. If that would lock out the last
-/// administrator, every filter that matches an ACL on the cluster is rejected and removes nothing.
+/// Deletes the ACLs that match the filters. An ACL that matches two filters appears in both results. If the deletion
+/// would lock out the last administrator, every filter that matches an ACL on the cluster resource is rejected and
+/// deletes nothing.
 pub fn delete_acls(view: View<'_>, request: &DeleteAclsRequest) -> Outcome<Vec<DeletedAcls>> {
     let filters = request.filters.iter();
     let filters: Vec<_> = filters.map(access::filter_from_wire).collect();
@@ -111,7 +111,7 @@ pub fn delete_acls(view: View<'_>, request: &DeleteAclsRequest) -> Outcome<Vec<D
     }
 }
 
-/// What each filter means. One that says everything of an ACL, as those of most tools do, is looked up.
+/// Finds the ACLs that match each filter. A fully specified filter, which most tools send, needs only a lookup.
 fn find(acls: &AclSet, filters: &[Result<AclFilter, String>]) -> Result<Vec<Vec<AclBinding>>, AccessError> {
     let searches = filters.iter().flatten().filter(|filter| exact(filter).is_none());
     if searches.count().saturating_mul(acls.len()) > MAX_COMPARISONS {
@@ -140,7 +140,7 @@ fn find(acls: &AclSet, filters: &[Result<AclFilter, String>]) -> Result<Vec<Vec<
     Ok(found)
 }
 
-/// The one ACL that a filter can mean.
+/// The only ACL that can match `filter`, if the filter is fully specified.
 fn exact(filter: &AclFilter) -> Option<AclBinding> {
     let PatternFilter::Exactly(pattern_type) = filter.pattern else {
         return None;

@@ -1,4 +1,4 @@
-//! In-sync sets, changed by partition leaders as compare-and-set (KIP-497, KIP-841, KIP-903).
+//! ISR changes, which partition leaders request with compare-and-set semantics (KIP-497, KIP-841, KIP-903).
 
 use metadata::PartitionRegistration;
 use protocol::{
@@ -10,8 +10,8 @@ use super::{
     AlterPartitionError, BrokerError, Outcome, View, kafka_error, partition_change::PartitionChange, success,
 };
 
-/// Decides on every partition of the request by itself. An unchanged in-sync set is a success without
-/// a record. The whole request is refused only where the sender is not the registered incarnation.
+/// Decides each partition of the request separately. An unchanged ISR succeeds without a record. The whole request is
+/// rejected only if the sender is not the registered incarnation.
 pub fn alter_partitions(
     view: View<'_>,
     request: &AlterPartitionsRequest,
@@ -32,7 +32,7 @@ pub fn alter_partitions(
                 if partition.leader == Some(sender) {
                     altered(wish, &partition)
                 } else {
-                    // The change that it asked for was the last that a reassignment waited for, and took it away.
+                    // The ISR change completed a reassignment, which moved leadership away from the sender.
                     refused(wish, &AlterPartitionError::NewLeaderElected)
                 }
             }
@@ -46,7 +46,7 @@ pub fn alter_partitions(
     })
 }
 
-/// The partition as it will be, and the record that makes it so.
+/// Returns the partition's new state, and the record for the change if there is one.
 fn alter(
     view: View<'_>,
     sender: BrokerId,
@@ -96,7 +96,7 @@ fn check_epochs(
     Ok(())
 }
 
-/// The wished set in the order of the replicas, which makes equal sets equal lists.
+/// Validates the requested ISR and returns it in replica order, so that equal sets are equal lists.
 fn new_isr(
     view: View<'_>,
     old: &PartitionRegistration,
@@ -134,7 +134,7 @@ fn new_isr(
         }
     }
     if named.len() == old.isr.len() && old.isr.iter().all(|id| named.contains(id)) {
-        // The order of an unchanged set is nobody's wish.
+        // Keep the old order if the members are unchanged, so that no record is written.
         return Ok(old.isr.clone());
     }
     Ok(old

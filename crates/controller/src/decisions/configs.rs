@@ -1,4 +1,4 @@
-//! Configuration changed at runtime, and what that changes about partitions.
+//! Dynamic configuration changes and their effects on partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,19 +22,19 @@ use super::{
     partition_change::PartitionChange, success,
 };
 
-/// Keys of which controllers and leaders must be of one mind: they decide who may be elected.
+/// Keys that determine who may be elected, so controllers and leaders must agree on their values.
 const ELECTION_KEYS: [&str; 2] = [MIN_ISR, "unclean.leader.election.enable"];
 const MIN_ISR: &str = "min.insync.replicas";
-/// What the cluster-wide default of [`MIN_ISR`] was when it was last taken from a controller's file. No setting:
-/// nobody can set it, and it is not shown.
+/// A marker that holds the cluster-wide default of [`MIN_ISR`] as last read from a controller's configuration file.
+/// Clients can neither set nor see it.
 const FROM_FILE: &str = "ottla.min.insync.replicas.from.file";
 
-/// Changes configurations, each resource by itself, incrementally or (`replace_all`) so that keys that
-/// are not named are removed.
+/// Changes configurations, each resource separately. The change is incremental unless `replace_all` is set, which
+/// removes the keys that the request does not name.
 ///
-/// Where `min.insync.replicas` changes, the same records bring every ELR into line with it: a lower one
-/// lets the high watermark move, and then whoever is outside the ISR no longer has every record. Where
-/// unclean elections become allowed, partitions without a leader get one.
+/// A change of `min.insync.replicas` also updates the affected ELRs: a lower value lets the high watermark advance, so
+/// replicas outside the ISR no longer have every record. Enabling unclean elections also elects leaders for leaderless
+/// partitions.
 pub fn alter_configs(view: View<'_>, request: &AlterConfigsRequest) -> Outcome<Vec<AlterConfigsResult>> {
     let mut image = view.image.clone();
     let mut made = Vec::new();
@@ -70,12 +70,12 @@ pub fn alter_configs(view: View<'_>, request: &AlterConfigsRequest) -> Outcome<V
     }
 }
 
-/// Brings the cluster-wide default of `min.insync.replicas` in line with the controller's own file, so that every
-/// node resolves the same value. To be decided first in a controller's term.
+/// Publishes `min.insync.replicas` from the controller's configuration file as the cluster-wide default, so that every
+/// node resolves the same value. This must be decided first in a controller's term.
 ///
-/// What stands in the file is published where nothing is set at runtime, and noted under `FROM_FILE`: only what
-/// came from a file follows it, and goes with it. A cluster that has no such note yet, and the file's value, has it
-/// from the file: commit b4c8e7f published without a note.
+/// The file's value is published unless a value was set dynamically, and is also recorded under `FROM_FILE`. Only a
+/// value that came from a file is changed or removed with the file. A value that equals the file's and has no marker
+/// counts as coming from the file, because commit b4c8e7f published it without a marker.
 pub fn publish_agreed_defaults(view: View<'_>) -> Outcome<()> {
     let resource = ConfigResource::ClusterDefault;
     let in_file = view.defaults.value(MIN_ISR);
@@ -102,7 +102,7 @@ pub fn publish_agreed_defaults(view: View<'_>) -> Outcome<()> {
     }
 }
 
-/// The image after the change, and the records that make it.
+/// The image after the change, and the records that produce it.
 type Changed = (ClusterImage, Vec<MetadataRecord>);
 
 fn alter(
@@ -131,7 +131,7 @@ fn alter(
         }
     }
     if new.contains_key(MIN_ISR) {
-        // From now on it is somebody's wish, even if it is what the file says.
+        // From now on the value counts as set dynamically, even if it equals the file's.
         new.insert(FROM_FILE.to_owned(), None);
     }
     let made = new
@@ -158,8 +158,8 @@ fn alter(
     Ok(changed)
 }
 
-/// The cleaners' threads and their memory must go together, as far as they are set at runtime: what
-/// stands in the brokers' files is not known here.
+/// Validates the cleaner's thread count against its memory. Only dynamic settings are checked, because the controller
+/// does not know the brokers' configuration files.
 fn check_cleaner(
     before: &ClusterImage,
     after: &ClusterImage,
@@ -171,14 +171,14 @@ fn check_cleaner(
         ConfigResource::ClusterDefault => NodeDefaults::default(),
     };
     let set = CleanerSettings::resolve(after, &node);
-    // What was wrong before must not stand in the way of other changes.
+    // Settings that were already invalid must not block unrelated changes.
     if set == CleanerSettings::resolve(before, &node) {
         return Ok(());
     }
     set.check()
 }
 
-/// What the key is to be; `None`: removed.
+/// The key's new value; `None` if the key is removed.
 fn changed_value(
     view: View<'_>,
     resource: &ConfigResource,
@@ -199,7 +199,7 @@ fn changed_value(
         value.ok_or_else(|| AlterConfigsError::NullValue(change.key.clone()))
     };
     let value = match op {
-        // Of any key, as in Kafka: nothing is what an unknown one is set to.
+        // Any key may be deleted, even an unknown one, as in Kafka.
         ConfigOp::Delete => return Ok(None),
         ConfigOp::Set => given()?.to_owned(),
         ConfigOp::Append | ConfigOp::Subtract => {
@@ -248,7 +248,7 @@ fn check_batch_limit(resource: &ConfigResource, key: &str, value: &str) -> Resul
     Ok(())
 }
 
-/// Adds what the changed keys mean for partitions.
+/// Adds the partition changes that follow from the changed keys.
 fn with_consequences(
     view: View<'_>,
     resource: &ConfigResource,
@@ -273,7 +273,7 @@ fn with_consequences(
     Ok((image, made))
 }
 
-/// The partitions for which a resource's keys count in elections.
+/// The partitions whose elections depend on the resource's configuration.
 fn affected(image: &ClusterImage, resource: &ConfigResource) -> Vec<TopicPartition> {
     match resource {
         ConfigResource::Topic(name) => match image.topic(name.as_str()) {

@@ -1,5 +1,5 @@
-//! Log directories of brokers: which of them is emptiest, which replicas go with one that fails, and where
-//! replicas lie that their broker has put elsewhere (KIP-858).
+//! Brokers' log directories (KIP-858): chooses the emptiest, handles failures, and records where a broker has placed
+//! its replicas.
 
 use std::collections::BTreeMap;
 
@@ -26,13 +26,13 @@ use super::{
 pub(super) struct DirectoryReplicaCounts(Vec<(DirectoryId, usize)>);
 
 impl DirectoryReplicaCounts {
-    /// The directories in the order of `log.dirs`, each with what `filled` counts for it.
+    /// Counts the replicas of each directory with `filled`. `directories` is in the order of `log.dirs`.
     pub(super) fn new(directories: &[DirectoryId], filled: impl Fn(DirectoryId) -> usize) -> Self {
         let count = |&id| (id, filled(id));
         Self(directories.iter().map(count).collect())
     }
 
-    /// Those of a broker that registers, as the view's partitions fill them.
+    /// Counts the view's replicas in the directories of a registering broker.
     pub(super) fn of(view: View<'_>, registration: &BrokerRegistration) -> Self {
         let mut filled = BTreeMap::new();
         for tp in partitions_of(view, registration.id) {
@@ -45,8 +45,8 @@ impl DirectoryReplicaCounts {
         Self::new(&registration.log_dirs, |id| filled.get(&id).copied().unwrap_or(0))
     }
 
-    /// The directory with the fewest replicas, the first of several, counting one more there; the id of
-    /// all zeroes where there is none.
+    /// Chooses the first directory with the fewest replicas and increments its count. Returns the zero id if there is
+    /// no directory.
     pub(super) fn take_emptiest(&mut self) -> DirectoryId {
         self.take_best(|_| ())
     }
@@ -64,9 +64,9 @@ impl DirectoryReplicaCounts {
     }
 }
 
-/// Log directories of a live broker went offline: they leave its registration, and their replicas leave
-/// ISR and leadership as those of [`fail_replicas`] do. Directories that are offline already, or never were
-/// registered, change nothing.
+/// Handles the failure of log directories on a live broker. They are removed from its registration, and their replicas
+/// lose ISR membership and leadership as in [`fail_replicas`]. Directories that are already offline or were never
+/// registered change nothing.
 pub fn fail_directories(
     view: View<'_>,
     broker: BrokerId,
@@ -103,9 +103,9 @@ pub fn fail_directories(
     Ok(outcome)
 }
 
-/// Notes in which directories a broker's replicas lie. Each is decided by itself, in the order of the
-/// request; one that is noted already is a success without a record. The whole request is refused only
-/// where the sender is not the registered incarnation.
+/// Records which directories hold a broker's replicas. Each assignment is decided separately, in request order, and one
+/// that is already recorded succeeds without a record. The whole request is rejected only if the sender is not the
+/// registered incarnation.
 pub fn assign_directories(
     view: View<'_>,
     request: &AssignDirectoriesRequest,
@@ -149,7 +149,7 @@ fn assign(
         return Err(AssignDirectoryError::NotOnline { directory });
     }
     if let Some(home) = partition.directory_of(broker.id).filter(|&home| is_absent(home)) {
-        // Whatever the broker has found elsewhere, it is not what is waited for.
+        // The partition is waiting for the absent directory. A copy in another directory cannot replace it.
         return Err(AssignDirectoryError::NotOnline { directory: home });
     }
     let directories = moved_to(partition, broker.id, directory);
@@ -158,7 +158,7 @@ fn assign(
         .record(|id| view.is_eligible(id)))
 }
 
-/// The partition's directories with another one for the broker's replica.
+/// The partition's directories, with `directory` for the broker's replica.
 pub(super) fn moved_to(
     partition: &PartitionRegistration,
     broker: BrokerId,

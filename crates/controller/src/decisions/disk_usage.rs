@@ -24,13 +24,13 @@ pub struct DiskUsage {
 struct BrokerUsage {
     /// The size of all replicas together, and when it was reported.
     total: Option<(u64, Now)>,
-    /// Very small replicas are left out.
+    /// Replica sizes. Very small replicas are omitted.
     replicas: HashMap<TopicPartition, u64>,
     directories: BTreeMap<DirectoryId, Space>,
-    /// Strays that the broker uses again if their partition is assigned to it.
+    /// The sizes of stray replicas that the broker reuses if their partition is assigned to it.
     strays: HashMap<(TopicPartition, DirectoryId), u64>,
-    /// Strays that were reported since replica sizes last were. One that has become a replica again is in neither
-    /// `strays` nor `replicas` until the next sizes arrive.
+    /// Stray replicas reported since the last report of replica sizes. A stray that is reused is in neither `strays`
+    /// nor `replicas` until the next sizes arrive.
     recent_strays: HashMap<TopicPartition, u64>,
 }
 
@@ -49,7 +49,7 @@ pub(super) struct Space {
 static UNKNOWN: LazyLock<DiskUsage> = LazyLock::new(DiskUsage::default);
 
 impl DiskUsage {
-    /// For decisions that place no replicas.
+    /// An empty instance, for decisions that place no replicas.
     pub fn unknown() -> &'static Self {
         &UNKNOWN
     }

@@ -1,5 +1,5 @@
-//! Brokers that an operator wants empty: they get nothing new, and the [balancer](super::Balancer) hands what they
-//! hold to others. The mark outlives their registrations.
+//! Drains brokers. A drained broker gets no new replicas, and the [balancer](super::Balancer) moves its replicas to
+//! other brokers. The drained mark persists across the broker's registrations.
 
 use std::sync::Arc;
 
@@ -14,10 +14,11 @@ use super::{
     partition_change::{PartitionChange, partitions_of},
 };
 
-/// Topics that a refusal names.
+/// The maximum number of topics that an error lists.
 const NAMED: usize = 5;
 
-/// Marks a broker as drained. Refused where the others are too few for what it holds: it would never be empty.
+/// Marks a broker as drained. Fails if too few other brokers remain for its partitions, because the drain could never
+/// finish.
 pub fn drain(view: View<'_>, broker: BrokerId) -> Result<Outcome<()>, DrainError> {
     if view.image.metadata_version() < REASSIGNMENT {
         return Err(DrainError::Level(view.image.metadata_version()));
@@ -54,7 +55,7 @@ pub fn drain(view: View<'_>, broker: BrokerId) -> Result<Outcome<()>, DrainError
             topics: format!("{}{more}", too_large.join(", ")),
         });
     }
-    // This drain is a later request than the reassignments that overrode an earlier one.
+    // This drain supersedes the reassignments that overrode an earlier drain.
     let end_override = |tp| {
         let origin = view.image.assignment_origins.get(&tp);
         let mut origin = origin
@@ -69,7 +70,7 @@ pub fn drain(view: View<'_>, broker: BrokerId) -> Result<Outcome<()>, DrainError
     Ok(Outcome { records, reply: () })
 }
 
-/// Lets a drained broker take part again. What has left it stays where it is, until brokers are evened out.
+/// Ends a broker's drain. Replicas that have moved away stay where they are until the load is next balanced.
 pub fn resume(view: View<'_>, broker: BrokerId) -> Outcome<()> {
     if !is_drained(view.image, broker) {
         return Outcome::unchanged(());

@@ -1,4 +1,4 @@
-//! Elections on request, and the rebalance towards preferred leaders.
+//! Requested leader elections and automatic preferred leader rebalancing.
 
 use metadata::{AssignmentOrigin, ClusterImage};
 use protocol::{
@@ -16,10 +16,10 @@ use super::{
     success,
 };
 
-/// Elects preferred leaders, or (`unclean`) any live replica for partitions without a leader: an
-/// operator's last resort, which may lose data.
+/// Elects preferred leaders or, with `unclean`, any live replica of a leaderless partition. An unclean election is an
+/// operator's last resort and may lose data.
 ///
-/// Where no partition is named all are meant, and only those that needed an election are answered.
+/// A request that names no partition applies to all, and the response lists only those that needed an election.
 pub fn elect_leaders(view: View<'_>, request: &ElectLeadersRequest) -> Outcome<Vec<PartitionResult>> {
     let election = if request.unclean {
         Election::Unclean
@@ -40,7 +40,7 @@ pub fn elect_leaders(view: View<'_>, request: &ElectLeadersRequest) -> Outcome<V
         for named in &request.partitions {
             let found = resolve(view.image, named);
             let result = match found {
-                // The second time the election is over.
+                // The partition is named twice, and its election has already run.
                 Some(tp) if !seen.insert(tp) => Err(ElectionError::NotNeeded),
                 Some(tp) => elect(view, tp, election),
                 None => Err(ElectionError::UnknownPartition),
@@ -54,7 +54,7 @@ pub fn elect_leaders(view: View<'_>, request: &ElectLeadersRequest) -> Outcome<V
     }
 }
 
-/// Hands at most `max` partitions back to their preferred leaders; the reply says how many.
+/// Moves the leadership of at most `max` partitions to their preferred leaders. The reply is the number moved.
 pub fn rebalance_leaders(view: View<'_>, max: usize) -> Outcome<usize> {
     let not_preferred = view.image.topics.values().flat_map(|topic| {
         let partitions = topic.partitions.iter();
@@ -63,7 +63,7 @@ pub fn rebalance_leaders(view: View<'_>, max: usize) -> Outcome<usize> {
             .map(|(&index, _)| TopicPartition::new(topic.id, index))
     });
     let made: Vec<_> = not_preferred
-        // Mostly there is none, and nothing is looked at.
+        // The count is usually zero, which skips the scan.
         .take(view.image.leader_counts.not_preferred)
         .filter_map(|tp| elect(view, tp, Election::Preferred).ok())
         .take(max)
@@ -74,8 +74,9 @@ pub fn rebalance_leaders(view: View<'_>, max: usize) -> Outcome<usize> {
     }
 }
 
-/// Elects replicas that may lack records, for partitions that nobody leads and that are still as they were when an
-/// operator compared their replicas' logs. If every replica's broker is down, another broker may lead with an empty log.
+/// Elects the replicas that an operator chose for leaderless partitions, although they may lack records. Each partition
+/// must be unchanged since the operator compared its replicas' logs. If every replica's broker is down, another broker
+/// may lead with an empty log.
 pub fn recover_partitions(view: View<'_>, request: &RecoverPartitionsRequest) -> Outcome<Vec<KafkaError>> {
     let mut made = Vec::new();
     let mut seen = std::collections::BTreeSet::new();
@@ -206,7 +207,7 @@ fn reference(image: &ClusterImage, tp: TopicPartition) -> PartitionRef {
     }
 }
 
-/// The partition that a request means.
+/// Looks up the partition that a request names, by topic name or topic id.
 pub(super) fn resolve(image: &ClusterImage, named: &PartitionRef) -> Option<TopicPartition> {
     let topic_id = if named.name.is_empty() {
         TopicId::from_slice(&named.topic_id)?

@@ -1,4 +1,4 @@
-//! Why a decision is refused: one enum per operation, and the one map from them to Kafka's codes.
+//! The errors of decisions, one enum per operation, and their mapping to Kafka error codes.
 
 use metadata::{ApplyError, configs::ConfigError};
 use protocol::{
@@ -9,7 +9,7 @@ use protocol::{
 
 use super::TooManyReplicas;
 
-/// A broker is not, or no longer, who it says.
+/// The sender is not the currently registered incarnation of a broker.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BrokerError {
     /// No broker of this id is registered.
@@ -18,19 +18,19 @@ pub enum BrokerError {
         /// The broker.
         broker: BrokerId,
     },
-    /// The broker registered again since.
+    /// The broker has registered again with a new epoch.
     #[error("broker {broker} presents epoch {presented}; its current epoch is {current}")]
     StaleEpoch {
         /// The broker.
         broker: BrokerId,
-        /// What the request carries.
+        /// The epoch in the request.
         presented: BrokerEpoch,
-        /// What the image holds.
+        /// The epoch in the image.
         current: BrokerEpoch,
     },
 }
 
-/// A registration is refused.
+/// Why a broker registration is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RegisterError {
     /// Two processes run with the same `node.id`.
@@ -39,7 +39,7 @@ pub enum RegisterError {
         /// The id.
         broker: BrokerId,
     },
-    /// A field of the request is not what it should be.
+    /// A field of the request is invalid.
     #[error("registration is malformed: {0}")]
     Malformed(String),
     /// The broker would misread the metadata log.
@@ -47,18 +47,18 @@ pub enum RegisterError {
     FeatureLevel {
         /// The id.
         broker: BrokerId,
-        /// Which level it does not know, and what to do.
+        /// The feature level that it does not support, and what to do.
         why: String,
     },
 }
 
-/// A leader election does not happen.
+/// Why a leader election fails.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ElectionError {
     /// No such topic or partition.
     #[error("no such topic or partition")]
     UnknownPartition,
-    /// The leader is already who it should be.
+    /// The partition already has the leader that the election would choose.
     #[error("the leader is already the one that is asked for")]
     NotNeeded,
     /// The preferred leader is not in sync, or not alive.
@@ -73,19 +73,19 @@ pub enum ElectionError {
     /// The partition cannot get a replica on another broker.
     #[error(transparent)]
     Replacement(#[from] ReassignmentError),
-    /// An operator decided by what the partition was.
+    /// The partition has changed since the operator compared its replicas.
     #[error(
         "the partition has changed since its replicas were compared (epoch {shown}, now {current}): look again"
     )]
     ChangedSince {
-        /// What the operator saw.
+        /// The epoch that the operator saw.
         shown: PartitionEpoch,
-        /// What the image holds.
+        /// The epoch in the image.
         current: PartitionEpoch,
     },
 }
 
-/// A change of an in-sync set is refused (KIP-497, KIP-841, KIP-903).
+/// Why an ISR change is rejected (KIP-497, KIP-841, KIP-903).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AlterPartitionError {
     /// No such topic.
@@ -94,45 +94,45 @@ pub enum AlterPartitionError {
     /// No such partition.
     #[error("the topic has no such partition")]
     UnknownPartition,
-    /// The leader knows more than this controller, which therefore is not the active one.
+    /// The leader's epochs are newer than this controller's, so this controller is not the active one.
     #[error("the leader has epochs that this controller has not given")]
     ControllerBehind,
-    /// Another leader was elected since.
+    /// The request's leader epoch is stale.
     #[error("leader epoch {presented} is over; the current one is {current}")]
     FencedLeaderEpoch {
-        /// What the request carries.
+        /// The epoch in the request.
         presented: LeaderEpoch,
-        /// What the image holds.
+        /// The epoch in the image.
         current: LeaderEpoch,
     },
-    /// The partition changed since.
+    /// The request's partition epoch is stale.
     #[error("partition epoch {presented} is over; the current one is {current}")]
     OldPartitionEpoch {
-        /// What the request carries.
+        /// The epoch in the request.
         presented: PartitionEpoch,
-        /// What the image holds.
+        /// The epoch in the image.
         current: PartitionEpoch,
     },
     /// The request contradicts itself or the partition.
     #[error("the request is not valid: {0}")]
     Invalid(&'static str),
-    /// With the change a reassignment is complete, and another replica leads.
+    /// The change was applied and completed a reassignment, and another replica is now the leader.
     #[error("the change is made, and another replica leads: the reassignment that waited for it is complete")]
     NewLeaderElected,
-    /// A new member is fenced, shuts down, or is another incarnation than the one that caught up.
+    /// A member is unregistered, fenced or shutting down, or has registered again since it caught up.
     #[error("broker {broker} may not be in the in-sync set: {why}")]
     Ineligible {
         /// The member.
         broker: BrokerId,
-        /// Which of these it is.
+        /// The condition that applies.
         why: &'static str,
     },
 }
 
-/// A partition's replicas are not exchanged (KIP-455).
+/// Why a reassignment is rejected (KIP-455).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReassignmentError {
-    /// A controller or a leader of an older version could lose records by it.
+    /// The cluster's `metadata.version` is too low. An older controller or leader could lose records in a reassignment.
     #[error(
         "reassignments need metadata.version {REASSIGNMENT}, and the cluster is at {0}: once every node runs this \
          version, run `ottla features upgrade`"
@@ -147,23 +147,23 @@ pub enum ReassignmentError {
     /// There is nothing to cancel.
     #[error("no reassignment of the partition is under way")]
     NotInProgress,
-    /// The replicas are none that a partition can have.
+    /// The replica assignment is invalid.
     #[error("{0}")]
     Assignment(String),
-    /// Another number of replicas is wanted than the request allows.
+    /// The target changes the replication factor, and the request does not allow that.
     #[error(
         "the partition has {now} replicas and would have {wanted}, and the request does not allow that to change"
     )]
     ReplicationFactor {
-        /// Of the target under way, or of the partition.
+        /// The current replication factor, or that of the reassignment in progress.
         now: usize,
-        /// Of the new one.
+        /// The replication factor of the new target.
         wanted: usize,
     },
-    /// There are not as many brokers.
+    /// The replication factor is not positive, or there are too few live brokers for it.
     #[error("a partition cannot have {0} replicas here: it takes as many brokers that are alive")]
     Unplaceable(i32),
-    /// A broker has no room.
+    /// A broker would exceed its replica limit.
     #[error(transparent)]
     TooManyReplicas(#[from] TooManyReplicas),
 }
@@ -182,10 +182,10 @@ impl KafkaCode for ReassignmentError {
     }
 }
 
-/// A broker is not drained.
+/// Why a broker cannot be drained.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DrainError {
-    /// Replicas cannot be moved yet.
+    /// The cluster's `metadata.version` does not support reassignments.
     #[error(
         "moving replicas needs metadata.version {REASSIGNMENT}, and the cluster is at {0}: once every node runs this \
          version, run `ottla features upgrade`"
@@ -202,9 +202,9 @@ pub enum DrainError {
     TooFewLeft {
         /// The broker.
         broker: BrokerId,
-        /// Those that are left.
+        /// The number of other live brokers that are not drained.
         left: usize,
-        /// What has more replicas.
+        /// The topics whose replication factor is higher than that.
         topics: String,
     },
 }
@@ -219,7 +219,7 @@ impl KafkaCode for DrainError {
     }
 }
 
-/// A broker's word on where a replica lies is refused (KIP-858).
+/// Why a broker's assignment of a replica to a log directory is rejected (KIP-858).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AssignDirectoryError {
     /// An id is not 16 bytes, or the directory's is all zeroes.
@@ -234,7 +234,7 @@ pub enum AssignDirectoryError {
         /// The broker.
         broker: BrokerId,
     },
-    /// The directory is not among those that the broker has online.
+    /// The directory is not one of the broker's online directories.
     #[error("log directory {directory} is not online")]
     NotOnline {
         /// The directory.
@@ -242,7 +242,7 @@ pub enum AssignDirectoryError {
     },
 }
 
-/// A topic is not created, changed or deleted.
+/// Why a topic cannot be created, changed or deleted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TopicError {
     /// The name breaks Kafka's rules.
@@ -260,7 +260,7 @@ pub enum TopicError {
     /// The name is taken.
     #[error("topic {0:?} already exists")]
     Exists(TopicName),
-    /// Only the system itself has topics of this name.
+    /// The name is reserved for an internal topic.
     #[error("topic {0:?} belongs to the system and is not created on request")]
     Reserved(TopicName),
     /// No topic has this name.
@@ -289,36 +289,36 @@ pub enum TopicError {
     /// The request contradicts itself.
     #[error("{0}")]
     Contradiction(&'static str),
-    /// The number of partitions is not possible.
+    /// The number of partitions is invalid.
     #[error("{0}")]
     Partitions(String),
-    /// The replication factor is not possible.
+    /// The replication factor is invalid.
     #[error("{0}")]
     ReplicationFactor(String),
-    /// The request's own assignment is not possible.
+    /// The request's explicit replica assignment is invalid.
     #[error("{0}")]
     Assignment(String),
-    /// The request makes more partitions than one request may.
+    /// The request creates more partitions than the limit per request.
     #[error("the request makes more than {0} partitions: make fewer at a time")]
     TooMany(usize),
     /// A broker could not open the partitions' logs.
     #[error(transparent)]
     TooManyReplicas(#[from] TooManyReplicas),
-    /// A key or value of its configuration.
+    /// A configuration key or value is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// A key without a value.
     #[error("configuration {0} has no value")]
     NullValue(String),
-    /// The decision's records do not fit the image it was made on: a defect of this program.
+    /// The decision's records do not apply to the image that it was made on. This is a bug.
     #[error("the controller decided what does not fit: {0}")]
     Unfit(#[from] ApplyError),
 }
 
-/// A configuration is not changed.
+/// Why a configuration change is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AlterConfigsError {
-    /// The resource is neither a topic nor a broker, or has an impossible name.
+    /// The resource's type or name is invalid.
     #[error("{0}")]
     Resource(String),
     /// No topic has this name.
@@ -338,30 +338,30 @@ pub enum AlterConfigsError {
         /// The operation's number.
         op: i32,
     },
-    /// A list operation on what is no list.
+    /// An append or subtract operation on a key that is not a list.
     #[error("configuration {0} is not a list: it can be set or deleted")]
     NotAList(String),
-    /// A key or value.
+    /// A key or value is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The decision's records do not fit the image it was made on: a defect of this program.
+    /// The decision's records do not apply to the image that it was made on. This is a bug.
     #[error("the controller decided what does not fit: {0}")]
     Unfit(#[from] ApplyError),
 }
 
-/// An ACL, a user's credential or a quota is not changed.
+/// Why a change to an ACL, a credential or a quota is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AccessError {
-    /// Nodes of an older version could not read what this writes.
+    /// The cluster's `metadata.version` is too low. Older nodes could not read the records.
     #[error(
         "ACLs, credentials and quotas need metadata.version {ACCESS_CONTROL}, and the cluster is at {0}: once every \
          node runs this version, run `ottla features upgrade`"
     )]
     Level(i16),
-    /// Something of it means nothing, or could never have an effect.
+    /// The entry is invalid or could never have an effect.
     #[error("{0}")]
     Invalid(String),
-    /// A user is named without a name, or with too few or too many iterations.
+    /// The user name is empty, or the credential's iteration count, salt or keys are invalid.
     #[error("{0}")]
     Unacceptable(String),
     /// There is nothing to remove.
@@ -372,16 +372,16 @@ pub enum AccessError {
         /// The mechanism.
         mechanism: &'static str,
     },
-    /// A request names somebody twice.
+    /// The request names the same user and mechanism twice.
     #[error("the request names {0} twice")]
     NamedTwice(String),
-    /// The mechanism's number is none.
+    /// The mechanism's number is unknown.
     #[error("{0}")]
     Mechanism(String),
-    /// The request changes more than one may.
+    /// The request has more changes than the limit per request.
     #[error("the request changes more than {0} of them: change fewer at a time")]
     TooMany(usize),
-    /// Going through all ACLs for each filter would keep the controller from its work.
+    /// Scanning all ACLs for each filter would block the controller for too long.
     #[error(
         "the request has too many filters for {0} ACLs: send fewer at a time, or such that say everything of an ACL"
     )]
@@ -417,9 +417,9 @@ impl KafkaCode for AccessError {
     }
 }
 
-/// An error that has a number on Kafka's wire.
+/// An error that maps to a Kafka error code.
 pub(crate) trait KafkaCode: std::fmt::Display {
-    /// The number.
+    /// The Kafka error code.
     fn code(&self) -> ErrorCode;
 }
 
@@ -515,7 +515,7 @@ impl KafkaCode for AlterConfigsError {
     }
 }
 
-/// The error as it stands in a reply.
+/// Converts an error to its form in a response.
 #[allow(
     private_bounds,
     reason = "KafkaCode is this module's own map; callers only need the result"
@@ -527,7 +527,7 @@ pub fn kafka_error<E: KafkaCode>(error: &E) -> KafkaError {
     }
 }
 
-/// "No error", as it stands in a reply.
+/// The value that means "no error" in a response.
 pub fn success() -> KafkaError {
     KafkaError::default()
 }

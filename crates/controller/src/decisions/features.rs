@@ -1,4 +1,4 @@
-//! Feature levels (KIP-584): which may be finalized, and which nodes a finalized level shuts out.
+//! Feature levels (KIP-584): which levels may be finalized, and which nodes a finalized level excludes.
 
 use std::collections::BTreeMap;
 
@@ -14,30 +14,29 @@ use protocol::{
 
 use super::{Outcome, View, success};
 
-/// What a node's binary knows, as it said when it was asked.
+/// The feature levels that a node reported as supported.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KnownLevels {
-    /// The process that answered.
+    /// The process that responded.
     pub incarnation: IncarnationId,
-    /// Its features; empty for commit b4c8e7f, which tells none.
+    /// Its supported features. Empty for commit b4c8e7f, which reports none.
     pub features: Vec<SupportedFeature>,
 }
 
-/// Everybody who was asked: brokers and controllers. `None`: no answer.
+/// The response of each broker and controller that was asked; `None` if it did not respond.
 pub type Survey = BTreeMap<BrokerId, Option<KnownLevels>>;
 
-/// The level of a feature that the cluster has agreed on: 1 of `metadata.version` where the log names none,
-/// 0 of any other.
+/// The finalized level of a feature. If the log has none, it is 1 for `metadata.version` and 0 for any other feature.
 pub fn finalized_level(image: &ClusterImage, name: &str) -> i16 {
     let unnamed = i16::from(name == METADATA_VERSION);
     image.features.get(name).copied().unwrap_or(unnamed)
 }
 
-/// Finalizes the levels of the request, all or none. Every registered broker and every controller has to know
-/// them: what a level allows to be written would be misread by a node that does not.
+/// Finalizes all of the request's levels, or none. Every registered broker and every controller must support them,
+/// because other nodes would misread the records that a level enables.
 ///
-/// A level never goes down, since what it allowed is in the log; but for `transaction.version`, which only says which of
-/// two protocols clients choose. What its higher levels have written is read at any level.
+/// A level cannot be lowered, because its records are already in the log. The exception is `transaction.version`, which
+/// only selects the protocol that clients use. Records written at its higher levels are readable at any level.
 pub fn update_features(
     view: View<'_>,
     request: &UpdateFeaturesRequest,
@@ -80,7 +79,7 @@ pub fn update_features(
     }
 }
 
-/// What an update that may happen does.
+/// The effect of a valid update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
     Finalize,
@@ -119,7 +118,8 @@ fn judge(image: &ClusterImage, update: &FeatureUpdate, survey: &Survey) -> Resul
     Ok(Change::Finalize)
 }
 
-/// Whoever knows the current level knows those below it: no node is asked.
+/// Validates a downgrade. No node needs to be checked, because a node that supports a level also supports the lower
+/// ones.
 fn judge_lower(update: &FeatureUpdate, current: i32) -> Result<Change, String> {
     let FeatureUpdate { name, level, .. } = update;
     if name != TRANSACTION_VERSION {
@@ -170,7 +170,7 @@ fn check_node(
     }
 }
 
-/// Whether a node may take part: its binary has to know every level that is finalized.
+/// Checks that a node supports every finalized level, which it must in order to join the cluster.
 pub fn check_levels(image: &ClusterImage, features: &[SupportedFeature]) -> Result<(), String> {
     image.features.iter().try_for_each(|(name, &level)| {
         let (lowest, highest) = range(features, name);
@@ -185,7 +185,8 @@ pub fn check_levels(image: &ClusterImage, features: &[SupportedFeature]) -> Resu
     })
 }
 
-/// The levels of a feature that a node knows; 0 to 0 where it does not know the feature.
+/// The range of levels that a node supports for a feature. If the node does not list the feature, the range is level 1
+/// for `metadata.version` and level 0 otherwise.
 fn range(features: &[SupportedFeature], name: &str) -> (i32, i32) {
     let named = features.iter().find(|known| known.name == name);
     match named {

@@ -11,7 +11,7 @@ use super::View;
 /// disk grow while it runs.
 const HEADROOM_DIVISOR: u64 = 20;
 const MAX_HEADROOM: u64 = 1 << 30;
-/// A disk with less than this percentage free gets a replica only if no other does as well.
+/// A disk with less than this percentage free gets a replica only if no otherwise equal disk has more space.
 const AMPLE_PERCENT: u64 = 20;
 /// Brokers report a replica's size again when it has changed by this fraction, so it may be that much larger.
 const SIZE_ERROR_DIVISOR: u64 = 20;
@@ -79,7 +79,7 @@ impl<'a> FreeSpace<'a> {
         }
     }
 
-    /// The bytes that a new replica of the partition adds to the directory. A stray of it there is used again.
+    /// The bytes that a new replica of the partition adds to the directory. A stray replica there is reused.
     pub(super) fn needed(&self, broker: BrokerId, directory: DirectoryId, tp: TopicPartition) -> u64 {
         let disks = self.view.disks;
         let partition = self.view.image.partition(tp);

@@ -1,4 +1,4 @@
-//! Replicas on full disks: others lead and acknowledge in their place, where there are enough.
+//! Moves replicas on full disks out of leadership and the ISR, if enough other replicas remain.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ use super::{
     partition_change::{PartitionChange, partitions_of},
 };
 
-/// Log directories that have no room for clients' records, as each broker has last told.
+/// Log directories that have no space for produced records, as each broker last reported.
 #[derive(Clone, Debug, Default)]
 pub struct FullDirectories(BTreeMap<BrokerId, Vec<DirectoryId>>);
 
 impl FullDirectories {
-    /// The broker says which of its directories are full; whether there is any.
+    /// Records which of the broker's directories are full. Returns whether any is.
     pub fn tell(&mut self, broker: BrokerId, full: Vec<DirectoryId>) -> bool {
         if full.is_empty() {
             self.0.remove(&broker);
@@ -29,16 +29,16 @@ impl FullDirectories {
         self.0.get(&broker).is_some_and(|full| full.contains(&directory))
     }
 
-    /// Whether the broker's replica lies in one.
+    /// Whether the broker's replica of the partition is in a full directory.
     pub(super) fn holds(&self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
         let directory = partition.directory_of(broker);
         directory.is_some_and(|directory| self.contains(broker, directory))
     }
 }
 
-/// Takes the broker's replicas that lie in full directories out of leadership and ISR wherever as many others as
-/// `min.insync.replicas` asks for are in sync and have room. They keep what they have and come back by themselves;
-/// elsewhere they stay, and refuse what clients write.
+/// Removes the broker's replicas in full directories from leadership and the ISR, if at least `min.insync.replicas`
+/// other replicas are in sync and have space. They keep their data and rejoin automatically. In other partitions they
+/// stay in the ISR and reject produce requests.
 pub fn relieve_full_directories(
     view: View<'_>,
     broker: BrokerId,

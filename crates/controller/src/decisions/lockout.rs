@@ -92,8 +92,9 @@ impl<'a> LockoutGuard<'a> {
         Ok(())
     }
 
-    /// The users that must keep their credentials, because `records` would leave no super user or no administrator
-    /// who can log in. The last super user counts by itself, since only a super user may set its password again.
+    /// The users that must keep their credentials, because `records` would leave no super user or no administrator who
+    /// can log in. The last super user is protected even if other administrators remain, since only a super user may
+    /// set its password again.
     pub(super) fn indispensable_users(
         &self,
         image: &ClusterImage,
@@ -115,8 +116,8 @@ impl<'a> LockoutGuard<'a> {
     }
 
     fn administrators(&self, image: &ClusterImage, external: External) -> BTreeSet<Principal> {
-        // Every principal that could be one, with the addresses from which it could be allowed. For `User:*` in an ACL,
-        // that name stands for the principals that are not known here.
+        // Collect every possible administrator, with the addresses from which it could be allowed. `User:*` stands for
+        // the principals that are not known here.
         let mut candidates = BTreeSet::new();
         let users = image
             .scram_credentials

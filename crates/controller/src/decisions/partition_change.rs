@@ -1,5 +1,5 @@
-//! From what is wished of one partition to the record that brings it about: who leads, who stays eligible (KIP-966),
-//! whether a reassignment is complete (KIP-455), whether anything changes at all.
+//! Builds the record for a change to one partition. It elects the leader, computes the ELR (KIP-966), completes a
+//! reassignment (KIP-455), and detects when nothing changes.
 
 use metadata::{
     AssignmentOrigin, BrokerRegistration, PartitionRegistration,
@@ -17,38 +17,38 @@ use super::{
     directories::moved_to,
 };
 
-/// How far an election may go when the leader cannot stay.
+/// Which replicas an election may choose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Election {
-    /// From ISR, then ELR; beyond them only where the topic allows it.
+    /// From the ISR, then the ELR, and then any replica if the topic allows unclean elections.
     AsConfigured,
-    /// Beyond ISR and ELR too: an operator said so.
+    /// From the ISR, then the ELR, and then any replica, at an operator's request.
     Unclean,
-    /// Where ISR and ELR have nobody, to this replica alone: an operator has compared the logs.
+    /// From the ISR or ELR, or else only this replica, which an operator chose after comparing the logs.
     Chosen(BrokerId),
-    /// To the preferred leader where it is in the ISR, else the leader stays.
+    /// The preferred leader if it is in the ISR; otherwise the current leader stays.
     Preferred,
 }
 
-/// A change of one partition in the making.
+/// A builder for a change to one partition.
 pub(super) struct PartitionChange<'a> {
     view: View<'a>,
     topic: &'a TopicName,
     tp: TopicPartition,
     old: &'a PartitionRegistration,
-    /// The record in the making; its epochs are those of the old one.
+    /// The new state so far. It still has the old epochs.
     new: PartitionRegistration,
-    /// Replicas that may lack acknowledged records: in no case in the ELR.
+    /// Replicas that may lack acknowledged records and so must not be in the ELR.
     lost: Vec<BrokerId>,
-    /// Who is being taken out: where its replica lies is said by who takes it out.
+    /// The broker that is being removed from the ISR. The caller decides the directory of its replica.
     leaving: Option<BrokerId>,
     election: Election,
-    /// Who chose the target replicas, if this change says so.
+    /// Who chose the target replicas, if this change records it.
     origin: Option<AssignmentOrigin>,
 }
 
 impl<'a> PartitionChange<'a> {
-    /// A change of the partition that is in the view's image; `None` where it is not.
+    /// Starts a change to a partition. Returns `None` if the partition is not in the view's image.
     pub(super) fn of(view: View<'a>, tp: TopicPartition) -> Option<Self> {
         let topic = view.image.topics.get(&tp.topic_id)?;
         let old = topic.partitions.get(&tp.partition)?;
@@ -65,7 +65,7 @@ impl<'a> PartitionChange<'a> {
         })
     }
 
-    /// The record as it is.
+    /// The partition's state before the change.
     pub(super) fn old(&self) -> &'a PartitionRegistration {
         self.old
     }
@@ -75,20 +75,20 @@ impl<'a> PartitionChange<'a> {
         self.topic
     }
 
-    /// Wishes for exactly this in-sync set.
+    /// Sets the ISR.
     pub(super) fn with_isr(mut self, isr: Vec<BrokerId>) -> Self {
         self.new.isr = isr;
         self
     }
 
-    /// Takes a broker out of the in-sync set; it may stay eligible.
+    /// Removes a broker from the ISR. It may enter the ELR.
     pub(super) fn without(mut self, broker: BrokerId) -> Self {
         self.new.isr.retain(|&id| id != broker);
         self.leaving = Some(broker);
         self
     }
 
-    /// Takes a broker out of ISR and ELR: it may lack acknowledged records.
+    /// Removes a broker from both the ISR and the ELR, because it may lack acknowledged records.
     pub(super) fn without_lost(mut self, broker: BrokerId) -> Self {
         self.lost.push(broker);
         self.without(broker)
@@ -106,15 +106,15 @@ impl<'a> PartitionChange<'a> {
         self
     }
 
-    /// Says how far an election may go.
+    /// Sets which replicas an election may choose.
     pub(super) fn electing(mut self, election: Election) -> Self {
         self.election = election;
         self
     }
 
-    /// Exchanges the replicas for `target`, whose first is the preferred leader from now on. Those that are neither
-    /// in `target` nor in the partition's original set leave at once, unless they count for what is acknowledged: such
-    /// a one leaves at the end. `directory` says where a replica goes that is new.
+    /// Reassigns the partition to `target`, whose first broker becomes the preferred leader. Replicas that are neither
+    /// in `target` nor in the original assignment are removed immediately, unless they are in the ISR or ELR; those are
+    /// removed when the reassignment completes. `directory` chooses the log directory of each new replica.
     pub(super) fn reassigned_to(
         mut self,
         target: &[BrokerId],
@@ -135,8 +135,8 @@ impl<'a> PartitionChange<'a> {
         self
     }
 
-    /// Puts an empty replica on `broker` in place of the preferred leader, at once, and ends a reassignment. The broker
-    /// chooses the directory.
+    /// Immediately replaces the preferred leader with an empty replica on `broker`, and ends any reassignment. The
+    /// broker chooses the directory.
     pub(super) fn replacing_first_with(mut self, broker: BrokerId) -> Self {
         let others = self.old.target().into_iter().skip(1);
         self.keep_replicas([broker].into_iter().chain(others).collect(), &mut |_| {
@@ -147,7 +147,7 @@ impl<'a> PartitionChange<'a> {
         self
     }
 
-    /// Goes back to the replicas from before the reassignment.
+    /// Restores the replicas from before the reassignment.
     pub(super) fn with_original(mut self) -> Self {
         self.keep_replicas(self.old.original(), &mut |_| DirectoryId::ZERO);
         self.new.adding.clear();
@@ -155,7 +155,7 @@ impl<'a> PartitionChange<'a> {
         self
     }
 
-    /// Makes `replicas` the whole set: who is not in it leaves ISR and ELR too.
+    /// Sets the replicas, and removes all other brokers from the ISR and ELR.
     fn keep_replicas(&mut self, replicas: Vec<BrokerId>, directory: &mut dyn FnMut(BrokerId) -> DirectoryId) {
         let known = |&id: &BrokerId| self.new.directory_of(id).unwrap_or_else(|| directory(id));
         let directories = replicas.iter().map(known).collect();
@@ -165,13 +165,13 @@ impl<'a> PartitionChange<'a> {
         self.new.replicas = replicas;
     }
 
-    /// The record, where anything changes. `eligible` says who may lead: the view's registrations, or
-    /// what they will be once the other records of the same outcome are applied.
+    /// Builds the record, or returns `None` if nothing changes. `eligible` says which brokers may lead, either in the
+    /// view or after the other records of the same outcome are applied.
     pub(super) fn record(self, eligible: impl Fn(BrokerId) -> bool) -> Option<MetadataRecord> {
         self.decide(eligible).map(|(_, record)| record)
     }
 
-    /// [`Self::record`], with the partition as it will be.
+    /// Like [`Self::record`], but also returns the partition's new state.
     pub(super) fn decide(
         mut self,
         eligible: impl Fn(BrokerId) -> bool,
@@ -184,7 +184,7 @@ impl<'a> PartitionChange<'a> {
         self.difference(unclean)
     }
 
-    /// Finds who leads, and brings ISR and directories in line with it. Says whether records may be lost by it.
+    /// Elects the leader and updates the ISR and directories to match. Returns whether the election is unclean.
     fn settle_leader(&mut self, eligible: &impl Fn(BrokerId) -> bool) -> bool {
         let (mut leader, mut unclean) = self.elect(|id| eligible(id) && self.is_directory_online(id));
         if leader.is_none() && matches!(self.election, Election::Unclean | Election::Chosen(_)) {
@@ -194,8 +194,8 @@ impl<'a> PartitionChange<'a> {
         self.new.leader = leader;
         if let Some(leader) = leader {
             if unclean {
-                // What others have beyond this leader's log is given up: none of them is in sync with
-                // it, and none may replace it as if it were.
+                // Records beyond this leader's log are lost. No other replica is in sync with it, so none may replace
+                // it in a clean election.
                 self.new.isr = vec![leader];
                 self.lost.clone_from(&self.new.replicas);
             } else if !self.new.isr.contains(&leader) {
@@ -208,9 +208,9 @@ impl<'a> PartitionChange<'a> {
         unclean
     }
 
-    /// Ends the reassignment where the target can do without those that leave: every replica that is new is in
-    /// sync, or, where the partition shrinks, every one that stays. One dead bystander does not hold it up. What is
-    /// acknowledged is on enough of the target then, and one of them can lead.
+    /// Completes the reassignment if every new replica is in sync or, if the replication factor shrinks, every
+    /// remaining replica is. An unrelated replica that is down does not block it. The target must also have
+    /// `min.insync.replicas` in sync, including one that can lead. Returns whether it completed.
     fn complete_reassignment(&mut self, eligible: &impl Fn(BrokerId) -> bool) -> bool {
         let new = &self.new;
         if !new.is_reassigned() {
@@ -245,7 +245,7 @@ impl<'a> PartitionChange<'a> {
         true
     }
 
-    /// Whether the broker can use what lies in the directory of its replica (KIP-858).
+    /// Whether the directory of the broker's replica is online (KIP-858).
     fn is_directory_online(&self, id: BrokerId) -> bool {
         let directory = self.new.directory_of(id);
         self.view
@@ -255,8 +255,8 @@ impl<'a> PartitionChange<'a> {
             .is_some_and(|broker| directory.is_none_or(|directory| broker.has_online(directory)))
     }
 
-    /// An operator says that the directories which this partition waits for will not come back: a live broker
-    /// leads with what it has elsewhere, be it nothing. It chooses the place, and tells it.
+    /// Stops waiting for the partition's absent directories, at an operator's request. A live broker becomes the leader
+    /// with whatever copy it has elsewhere, or with an empty log. It chooses the directory and reports it.
     fn give_up_directory(&mut self, eligible: impl Fn(BrokerId) -> bool) -> Option<BrokerId> {
         let may_be_meant = |id: BrokerId| match self.election {
             Election::Chosen(chosen) => id == chosen,
@@ -268,13 +268,13 @@ impl<'a> PartitionChange<'a> {
         Some(leader)
     }
 
-    /// Whether some replica's directory is not there, and its place kept.
+    /// Whether any replica is waiting for an absent directory.
     fn is_waited_for_any(&self) -> bool {
         self.new.directories.iter().copied().any(is_to_be_replaced)
     }
 
-    /// Now that somebody leads, there is somebody to copy from: live replicas whose directories were waited for
-    /// begin anew.
+    /// Rebuilds the replicas on live brokers that were waiting for an absent directory, now that there is a leader to
+    /// copy from.
     fn rebuild_replicas(&mut self, leader: BrokerId, eligible: impl Fn(BrokerId) -> bool) {
         let mut directories = self.new.directories.clone();
         for (&id, directory) in self.new.replicas.iter().zip(&mut directories) {
@@ -290,10 +290,11 @@ impl<'a> PartitionChange<'a> {
         self.new.directories = directories;
     }
 
-    /// Where a replica is built anew: on the copy from the past, where that is what the broker has.
+    /// Chooses the directory in which a replica is rebuilt. It prefers an older copy of the absent directory, if the
+    /// broker has one.
     fn place_instead(&self, broker: &BrokerRegistration, waited_for: DirectoryId) -> Option<DirectoryId> {
         let copy = broker.log_dirs.iter().find(|&&id| stands_for(waited_for, id));
-        // As even as it gets without counting.
+        // Spread by partition index, which is roughly even without counting replicas.
         let nth = usize::try_from(self.tp.partition.get()).unwrap_or(0);
         let any = || broker.log_dirs.get(nth.checked_rem(broker.log_dirs.len())?);
         copy.or_else(any).copied()
@@ -307,7 +308,7 @@ impl<'a> PartitionChange<'a> {
             .any(|id| id != broker && self.view.is_eligible(id) && self.is_directory_online(id))
     }
 
-    /// Who leads, and whether records may be lost by it.
+    /// Returns the elected leader, and whether the election is unclean.
     fn elect(&self, eligible: impl Fn(BrokerId) -> bool) -> (Option<BrokerId>, bool) {
         let in_sync = |id: BrokerId| self.new.isr.contains(&id) && eligible(id);
         if self.election == Election::Preferred
@@ -336,9 +337,9 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// KIP-966: with fewer than `min.insync.replicas` in sync the high watermark stands still, so
-    /// whoever was in sync (or eligible) then still has every acknowledged record. With enough in sync
-    /// it moves on, and nobody outside the ISR is known to keep up.
+    /// Computes the ELR (KIP-966). While the ISR is smaller than `min.insync.replicas`, the high watermark cannot
+    /// advance, so former ISR and ELR members still have every acknowledged record. With a large enough ISR the high
+    /// watermark advances, so the ELR is empty.
     fn eligible_leader_replicas(&self) -> Vec<BrokerId> {
         let enough = min_insync_replicas(self.view.image, self.topic, &self.new);
         if self.new.isr.len() >= enough {
@@ -351,8 +352,8 @@ impl<'a> PartitionChange<'a> {
             .collect()
     }
 
-    /// The new partition and its record, where it differs from the old one. A replica that leaves is fenced off by a
-    /// new leader epoch.
+    /// Returns the new state and its record, or `None` if nothing changed. Removing a replica bumps the leader epoch to
+    /// fence it.
     fn difference(self, unclean: bool) -> Option<(PartitionRegistration, MetadataRecord)> {
         let Self { old, mut new, tp, .. } = self;
         let recorded = self.view.image.assignment_origins.get(&tp);

@@ -1,4 +1,4 @@
-//! Where replicas go: spread over racks, then brokers, with leaders spread evenly too.
+//! Replica placement. Replicas are spread over racks and then brokers, and leaders are spread evenly too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,34 +11,34 @@ use super::{
     free_space::{DiskFit, FreeSpace},
 };
 
-/// A partition cannot be placed on the brokers that there are.
+/// Why a partition cannot be placed on the available brokers.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotEnoughBrokers {
-    /// More replicas are wanted than brokers are registered, dead ones included.
+    /// The replication factor exceeds the number of registered brokers that are not drained, including those that are
+    /// down.
     #[error(
         "replication factor {wanted} is larger than the {registered} brokers that are registered and not drained"
     )]
     Registered {
         /// The replication factor.
         wanted: usize,
-        /// Brokers that are registered, whether they are alive or not.
+        /// The number of registered brokers that are not drained, whether up or down.
         registered: usize,
     },
-    /// Somebody must lead.
+    /// No broker is available to be the leader.
     #[error("all brokers are fenced or shutting down: none could lead a new partition")]
     NoneAlive,
 }
 
-/// Places the partitions of one request. What it has placed counts for what it places next.
+/// Places the partitions of one request. Each placement takes the earlier ones into account.
 ///
-/// Within a topic, the next leader is a broker that leads least of it, the next follower one in a rack
-/// that the partition is not in yet, and there one that holds least of the topic. Ties go to the broker
-/// with the least of the whole cluster, and then by the seed, so that two brokers do not always share
-/// their partitions.
+/// The leader is the broker that leads the fewest of the topic's partitions. Each follower goes to a rack that the
+/// partition is not in yet, and there to the broker with the fewest of the topic's replicas. Ties are broken by
+/// cluster-wide load and then by the seed, so that the same two brokers do not always share their partitions.
 ///
-/// A broker that is down counts, as in Kafka: a restart must not keep topics from being created. It never
-/// is the first replica, and in a rack it comes after the live ones. One that is drained gets nothing. One
-/// whose disks are full comes after the others in the same way.
+/// A broker that is down can get replicas, as in Kafka, so that a restart does not block topic creation. It is never
+/// the first replica, and it ranks after the live brokers in its rack. A broker with full disks also ranks after the
+/// others. A drained broker gets no replicas.
 #[derive(Debug)]
 pub struct Placer<'a> {
     pub(super) space: FreeSpace<'a>,
@@ -55,7 +55,7 @@ struct Candidate {
     live: bool,
     /// No log directory has space for even an empty replica.
     full: bool,
-    /// In the whole cluster.
+    /// The broker's load across all topics.
     total: Load,
 }
 
@@ -66,7 +66,7 @@ struct Load {
 }
 
 impl<'a> Placer<'a> {
-    /// Begins with what every broker of the view holds. The same view and seed give the same placement.
+    /// Starts from the brokers' current load in the view. The same view and seed give the same placement.
     pub fn new(view: View<'a>, seed: u64) -> Self {
         let space = FreeSpace::new(view);
         let image = view.image;
@@ -100,8 +100,8 @@ impl<'a> Placer<'a> {
         }
     }
 
-    /// The replicas of `count` more partitions of a topic, the preferred leader of each first. `held`
-    /// are those of the partitions that the topic has.
+    /// Places `count` new partitions of a topic, listing each one's preferred leader first. `held` has the replicas of
+    /// the topic's existing partitions.
     pub fn place(
         &mut self,
         held: &[Vec<BrokerId>],
@@ -123,11 +123,12 @@ impl<'a> Placer<'a> {
             .collect())
     }
 
-    /// The replicas of a partition that has `held` and is to have `count`, in their order; `None` if too few brokers
-    /// are alive. A broker without space for it is chosen only if there is no other.
+    /// Grows or shrinks the replica list `held` to `count` replicas, keeping its order. Returns `None` if too few
+    /// brokers are alive. A broker without space is chosen only if there is no other.
     ///
-    /// Replicas that are not `in_sync` are dropped first, then those that share a rack. A new one goes to a rack that the
-    /// partition is not in yet, even if that rack's brokers are down, and there to the broker with the fewest replicas.
+    /// Replicas that are not `in_sync` are dropped first, then those that share a rack. A new replica goes to a rack
+    /// that the partition is not in yet, even if that rack's brokers are down, and there to the broker with the fewest
+    /// replicas.
     pub fn resize(
         &mut self,
         tp: TopicPartition,
@@ -196,8 +197,9 @@ impl<'a> Placer<'a> {
         broker.rack.as_deref()
     }
 
-    /// Assigns a new replica of the partition to one of the broker's online directories: among those where it fits
-    /// best, the first with the fewest replicas, as in Kafka. The id of all zeroes if the broker has none.
+    /// Assigns a new replica of the partition to one of the broker's online directories. Among those where it fits
+    /// best, it chooses the first with the fewest replicas, as in Kafka. Returns the zero id if the broker has no
+    /// online directory.
     pub fn directory(&mut self, broker: BrokerId, tp: TopicPartition) -> DirectoryId {
         let Some(filling) = self.directories.get_mut(&broker) else {
             return DirectoryId::ZERO;

@@ -1,4 +1,4 @@
-//! Blocks of producer ids (KIP-98): each id is given once in the cluster's life.
+//! Allocates blocks of producer ids (KIP-98). No id is allocated twice in a cluster.
 
 use metadata::records;
 use protocol::{
@@ -8,19 +8,19 @@ use protocol::{
 
 use super::{BrokerError, Outcome, View};
 
-/// How many ids a broker is given at a time.
+/// The number of producer ids in a block.
 pub const PRODUCER_ID_BLOCK: i32 = 1000;
 
-/// Ids that now belong to one broker incarnation.
+/// A block of producer ids allocated to one broker incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerIdBlock {
     /// The first id.
     pub first: ProducerId,
-    /// How many follow, the first included; 0 where all ids of the cluster are used up.
+    /// The number of ids, or 0 if the cluster has run out of ids.
     pub count: i32,
 }
 
-/// Gives the sender the next block.
+/// Allocates the next block to the sender.
 pub fn allocate_producer_ids(
     view: View<'_>,
     request: &AllocateProducerIdsRequest,

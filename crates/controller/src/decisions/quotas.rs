@@ -1,4 +1,4 @@
-//! Client quotas are set and removed (KIP-546).
+//! Sets and removes client quotas (KIP-546).
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use security::quota::{QuotaEntity, QuotaKey};
 
 use super::{AccessError, Outcome, View, acls::check_request, kafka_error, success};
 
-/// Changes quotas, each entity by itself: all of its values, or none.
+/// Changes quotas. Each entity is decided separately, and either all of its values change or none.
 pub fn alter_client_quotas(view: View<'_>, request: &AlterClientQuotasRequest) -> Outcome<Vec<KafkaError>> {
     let changes = request
         .entries

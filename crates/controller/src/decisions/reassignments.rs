@@ -1,5 +1,5 @@
-//! Replicas exchanged for others (KIP-455): begun, turned to another target, cancelled. [`PartitionChange`] ends them,
-//! in whatever change of the partition is the last that they waited for.
+//! Starts, redirects and cancels partition reassignments (KIP-455). [`PartitionChange`] completes a reassignment as
+//! part of the change that meets its last condition.
 
 use std::collections::BTreeSet;
 
@@ -20,8 +20,8 @@ use super::{
     partition_change::PartitionChange, success,
 };
 
-/// Decides on every partition of the request by itself. The brokers of a target are pinned, so that the balancer
-/// leaves them alone. Repeating a request is a success without a record.
+/// Decides each partition of the request separately. The target's brokers are pinned, so that the balancer does not
+/// move their replicas. Repeating a request succeeds without a record.
 pub fn alter_reassignments(
     view: View<'_>,
     request: &AlterPartitionReassignmentsRequest,
@@ -76,7 +76,7 @@ fn alter(
             (target.clone(), target)
         }
         None if wish.replication_factor != 0 => {
-            // The operator chooses a number, not brokers.
+            // The operator chose only the replication factor, so no new broker is pinned.
             let origin = view.image.assignment_origins.get(&tp);
             let pinned = origin.map(|origin| origin.pinned.clone()).unwrap_or_default();
             (resized(view, tp, wish.replication_factor, placer)?, pinned)
@@ -145,7 +145,7 @@ fn unpin(view: View<'_>, tp: TopicPartition) -> Result<Option<MetadataRecord>, R
     Ok(change.with_origin(unpinned).record(|id| view.is_eligible(id)))
 }
 
-/// The partition's replicas with so many of them.
+/// The partition's target replicas for a new replication factor.
 fn resized(
     view: View<'_>,
     tp: TopicPartition,
@@ -162,7 +162,7 @@ fn resized(
     target.ok_or(ReassignmentError::Unplaceable(factor))
 }
 
-/// Begins the exchange of a partition's replicas for `target`, or turns the one under way to it.
+/// Starts a reassignment to `target`, or redirects the one in progress.
 pub(super) fn reassign(
     view: View<'_>,
     tp: TopicPartition,
@@ -188,7 +188,8 @@ fn check_level(view: View<'_>) -> Result<(), ReassignmentError> {
     }
 }
 
-/// A broker that is down may be named, as in Kafka: it gets its copy when it is back.
+/// Checks that the target's brokers are registered. As in Kafka, a broker may be down; it copies the replica when it
+/// returns.
 fn check_registered(view: View<'_>, target: &[BrokerId]) -> Result<(), ReassignmentError> {
     match target.iter().find(|id| !view.image.brokers.contains_key(*id)) {
         Some(id) => Err(ReassignmentError::Assignment(format!(
@@ -217,9 +218,9 @@ fn check_target(
     Ok(view.replica_limits.check(view.image, &[new.collect()])?)
 }
 
-/// Goes back to the replicas from before the reassignment. Refused where what was acknowledged meanwhile would be on
-/// fewer of them than `min.insync.replicas`, or where none of them could lead: KIP-455 would leave the partition
-/// without a leader.
+/// Restores the replicas from before the reassignment. Unless unclean elections are enabled, this is rejected if it
+/// would leave acknowledged records on fewer than `min.insync.replicas` replicas, or if none of the original replicas
+/// could lead. KIP-455 would leave such a partition without a leader.
 fn cancel(view: View<'_>, tp: TopicPartition) -> Result<Option<MetadataRecord>, ReassignmentError> {
     let change = PartitionChange::of(view, tp).ok_or(ReassignmentError::UnknownPartition)?;
     let old = change.old();
@@ -227,7 +228,7 @@ fn cancel(view: View<'_>, tp: TopicPartition) -> Result<Option<MetadataRecord>, 
         return Err(ReassignmentError::NotInProgress);
     }
     let original = old.original();
-    // Those that have every acknowledged record.
+    // The replicas that have every acknowledged record.
     let members = || old.isr.iter().chain(&old.elr).copied();
     let staying: Vec<_> = members().filter(|id| original.contains(id)).collect();
     let enough = min_insync_replicas(view.image, change.topic(), old);

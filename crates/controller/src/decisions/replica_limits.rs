@@ -1,15 +1,15 @@
-//! How many replicas each broker may open files for, as it said when it opened its session.
+//! The number of replicas that each broker's file limit allows, as reported when it opened its session.
 
 use std::collections::BTreeMap;
 
 use metadata::ClusterImage;
 use protocol::BrokerId;
 
-/// The limits of the brokers that have told one to this controller.
+/// The limits that brokers have reported to this controller.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaLimits(BTreeMap<BrokerId, usize>);
 
-/// Partitions that would get replicas at a broker that cannot open their logs.
+/// A request would give a broker more replicas than its file limit allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "broker {broker} holds {held} replicas and would get {more} more, and may open files for {limit}: raise its limit \
@@ -18,23 +18,23 @@ pub struct ReplicaLimits(BTreeMap<BrokerId, usize>);
 pub struct TooManyReplicas {
     /// The broker.
     pub broker: BrokerId,
-    /// What it holds.
+    /// The number of replicas that it holds.
     pub held: usize,
-    /// What it would get.
+    /// The number of replicas that the request would add.
     pub more: usize,
-    /// What it can hold.
+    /// Its replica limit.
     pub limit: usize,
 }
 
 static NONE: ReplicaLimits = ReplicaLimits(BTreeMap::new());
 
 impl ReplicaLimits {
-    /// For decisions that have nothing to do with them.
+    /// An empty instance, for decisions that place no replicas.
     pub fn none() -> &'static Self {
         &NONE
     }
 
-    /// What a broker says; 0: it has no limit.
+    /// Records a broker's limit. Zero means no limit.
     pub fn note(&mut self, broker: BrokerId, limit: u32) {
         match usize::try_from(limit) {
             Ok(0) | Err(_) => self.0.remove(&broker),
@@ -47,7 +47,7 @@ impl ReplicaLimits {
         self.0.get(&broker).is_none_or(|&limit| replicas <= limit)
     }
 
-    /// Whether there is room for new partitions with these replicas beside those of `image`.
+    /// Checks that no broker exceeds its limit when `assignments` are added to the partitions in `image`.
     pub(super) fn check(
         &self,
         image: &ClusterImage,

@@ -1,4 +1,4 @@
-//! Users get, change and lose their SCRAM credentials (KIP-554).
+//! Sets and removes users' SCRAM credentials (KIP-554).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +10,8 @@ use security::scram::{ITERATIONS, ScramMechanism};
 
 use super::{AccessError, Outcome, View, acls::check_request, kafka_error, lockout::LockoutGuard, success};
 
-/// Sets and removes credentials, user by user: all that a request wants for a user, or nothing. One that is named twice
-/// for a mechanism is refused, since nobody could say which password holds. The last administrators keep their
-/// credentials.
+/// Sets and removes credentials. Either all of a user's changes apply or none. Naming a user twice for one mechanism is
+/// rejected as ambiguous. The last administrators' credentials cannot be removed.
 pub fn alter_scram_credentials(
     view: View<'_>,
     request: &AlterScramCredentialsRequest,
@@ -99,7 +98,7 @@ fn has_credential(view: View<'_>, user: &str, mechanism: ScramMechanism) -> bool
     view.image.scram_credentials.contains_key(&key)
 }
 
-/// Refuses what nobody could log in with, or what is guessed too cheaply.
+/// Rejects a credential that is malformed or too cheap to brute-force.
 fn check(credential: &ScramCredential, mechanism: ScramMechanism) -> Result<(), AccessError> {
     let unacceptable = |why: String| Err(AccessError::Unacceptable(why));
     if !ITERATIONS.contains(&credential.iterations) {

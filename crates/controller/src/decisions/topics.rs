@@ -1,4 +1,4 @@
-//! Topics: created, given more partitions, deleted.
+//! Creates and deletes topics, and adds partitions.
 
 use std::collections::BTreeSet;
 
@@ -18,18 +18,18 @@ use protocol::{
 
 use super::{Outcome, Placer, TopicError, View, internal_topics, kafka_error, success};
 
-/// How many partitions one request may make, as in Kafka.
+/// The maximum number of partitions that one request may create, as in Kafka.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
-/// The metadata log looks like a topic to tools; nobody creates one of that name.
+/// The name under which tools see the metadata log. No topic may have it.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// Topics that their coordinators create for themselves.
 const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
-/// Creates the request's topics, each by itself: one that is refused does not stop the others.
-/// `seed` decides ties of placement, `fresh_id` gives a random id each time it is asked.
-/// With `validate_only` the reply is the same and nothing is created.
+/// Creates the request's topics, each separately, so that a rejected topic does not affect the others. `seed` breaks
+/// placement ties, and `fresh_id` returns a new random id on each call. With `validate_only`, the response is the same
+/// but nothing is created.
 pub fn create_topics(
     view: View<'_>,
     request: &CreateTopicsRequest,
@@ -78,7 +78,7 @@ fn create_topic(
         working.check_count(wish.assignments.len())?;
         working.assigned_new(wish)?
     };
-    // Without its own topics the system could not serve anybody: these come out of the reserve.
+    // The cluster cannot work without its internal topics, so they are exempt from the replica limit.
     if !INTERNAL_TOPICS.contains(&name.as_str()) {
         working.check_room(&assignments)?;
     }
@@ -91,7 +91,8 @@ fn create_topic(
             .map(|config| records::config_record(&resource, &config.key, config.value.as_deref())),
     );
     if name.is_internal() && !wish.configs.iter().any(|config| config.key == "cleanup.policy") {
-        // Created by hand, ahead of its coordinator: it must not inherit the default, which is `delete`.
+        // The topic is being created manually, before its coordinator does. It must not inherit the default, which is
+        // `delete`.
         made.push(records::config_record(
             &resource,
             "cleanup.policy",

@@ -1,7 +1,8 @@
-//! How long brokers have been down, on the active controller's clock, and when their replicas are given up.
+//! Tracks how long brokers have been down, on the active controller's clock, and decides when to replace their
+//! replicas.
 //!
-//! A new active controller starts counting again, except for brokers that its predecessor was already replacing. A
-//! broker that comes and goes counts as down all the time, until it has stayed for half the delay.
+//! A new active controller restarts the count, except for brokers that its predecessor was already replacing. A
+//! flapping broker's downtime keeps counting until it has stayed up for half the recovery delay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,14 +12,14 @@ use protocol::BrokerId;
 
 use super::{Absent, Now, Obstacle, Reason, operators};
 
-/// How long an absence counts as brief if the recovery delay is turned off: the delay's default.
+/// How long a broker is expected to come back if the recovery delay is disabled. This is the delay's default.
 const BRIEF_MS: u64 = 900_000;
-/// How long a copy waits for a destination that is down. Little is lost by starting it again elsewhere.
+/// How long a copy waits for a destination that is down. Restarting the copy elsewhere costs little.
 const DESTINATION_TIMEOUT_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
 pub(super) struct DowntimeTracker {
-    /// `None`: nobody's replicas are given up.
+    /// The recovery delay; `None` if recovery is disabled.
     delay_ms: Option<u64>,
     away: BTreeMap<BrokerId, BrokerDowntime>,
     is_outage: bool,
@@ -31,7 +32,7 @@ struct BrokerDowntime {
     back_since: Option<Now>,
     /// Its replicas are being replaced. Later failures of other brokers do not stop that.
     given_up: bool,
-    /// The previous controller had already given it up.
+    /// The previous controller had already started to replace its replicas.
     inherited: bool,
     /// It was already down when this controller became active.
     found_down: bool,
@@ -44,7 +45,7 @@ pub(super) fn unregistered(image: &ClusterImage) -> impl Iterator<Item = BrokerI
 }
 
 impl DowntimeTracker {
-    /// Notes who is away now.
+    /// Records which brokers are down now.
     pub(super) fn observe(&mut self, image: &ClusterImage, delay: Option<Duration>, now: Now) {
         self.delay_ms = delay.map(|delay| u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
         let settled_after = self.delay_ms.unwrap_or(0) / 2;
@@ -83,14 +84,14 @@ impl DowntimeTracker {
         }
     }
 
-    /// Brokers whose replicas are to be rebuilt elsewhere. An unregistered one is not waited for.
+    /// Brokers whose replicas must be rebuilt elsewhere. The delay does not apply to unregistered brokers.
     pub(super) fn gone(&self, image: &ClusterImage) -> impl Iterator<Item = BrokerId> {
         let given_up = self.absent().filter(|(_, away)| away.given_up);
         let unregistered = unregistered(image).filter(|_| self.delay_ms.is_some());
         given_up.map(|(id, _)| id).chain(unregistered)
     }
 
-    /// Brokers that are no longer expected back and whose replicas are not rebuilt all the same, with the reason.
+    /// Brokers that are no longer expected back but whose replicas are not being rebuilt, with the reason.
     pub(super) fn not_replaced(&self, image: &ClusterImage, now: Now) -> Vec<(BrokerId, Obstacle)> {
         if self.delay_ms.is_none() {
             return unregistered(image)
@@ -104,7 +105,7 @@ impl DowntimeTracker {
             .collect()
     }
 
-    /// How long a broker that is down is expected back.
+    /// How long a broker that is down is still expected to come back.
     pub(super) fn brief_ms(&self) -> u64 {
         self.delay_ms.unwrap_or(BRIEF_MS)
     }
@@ -171,20 +172,20 @@ impl DowntimeTracker {
 }
 
 impl BrokerDowntime {
-    /// The rest of the delay; `None` if recovery is turned off.
+    /// The remaining recovery delay; `None` if recovery is disabled.
     fn recovery_in_ms(&self, delay_ms: Option<u64>, now: Now) -> Option<u64> {
         let left = self.since.plus(delay_ms?).0.saturating_sub(now.0);
         Some(if self.inherited { 0 } else { left })
     }
 }
 
-/// Brokers that healing is taking replicas from.
+/// Brokers whose replicas are being replaced by recovery moves.
 fn being_replaced(image: &ClusterImage) -> BTreeSet<BrokerId> {
     let reassigned = image.reassigned.iter().copied();
     reassigned
         .filter(|&tp| operators::automatic_reason(image, tp) == Some(Reason::Recovery))
         .filter_map(|tp| image.partition(tp))
-        // With several, one may only be the source of an earlier move for evenness.
+        // If several replicas are being removed, one may only be the source of an earlier balancing move.
         .filter_map(|partition| match partition.removing[..] {
             [only] => Some(only),
             _ => None,

@@ -23,8 +23,8 @@ pub(super) struct ReplicaToReplace<'a> {
     pub(super) replaced: BrokerId,
 }
 
-/// A broker for a replica that has to move. It shares a rack with another replica only if no other rack can take it
-/// and none is merely restarting.
+/// Chooses a broker for a replica that must move. It shares a rack with another replica only if no other rack can take
+/// the replica and no broker in another rack is merely restarting.
 pub(super) fn choose(round: &Round<'_>, vacancy: &ReplicaToReplace<'_>) -> Result<BrokerId, NoDestination> {
     let (new_racks, used_racks) = candidates(round, vacancy);
     if let Some(decided) = best(round, vacancy, &new_racks, |_| true) {
@@ -42,7 +42,7 @@ pub(super) fn choose(round: &Round<'_>, vacancy: &ReplicaToReplace<'_>) -> Resul
     })
 }
 
-/// A broker in a rack that the partition is not in yet, for a move that is not urgent.
+/// Chooses a broker in a rack that has no replica of the partition yet, for a move that is not urgent.
 pub(super) fn choose_in_new_rack(
     round: &Round<'_>,
     vacancy: &ReplicaToReplace<'_>,
@@ -53,7 +53,8 @@ pub(super) fn choose_in_new_rack(
         .unwrap_or_else(|| Err(NoDestination::Blocked(obstacle(round, vacancy, &new_racks))))
 }
 
-/// The brokers that could hold the replica, dead or alive: those in racks that no remaining replica is in, and the rest.
+/// The brokers that could hold the replica, whether up or down, in two lists: those in racks without a remaining
+/// replica, and the rest.
 fn candidates<'a>(
     round: &Round<'a>,
     vacancy: &ReplicaToReplace<'_>,
@@ -73,7 +74,7 @@ fn candidates<'a>(
         .partition(|broker| !racks.contains(&&broker.rack))
 }
 
-/// The best of the brokers; `None` if none of them can take the replica, now or after its other copies.
+/// Chooses the best of `brokers`. Returns `None` if none can take the replica, even after finishing its other copies.
 fn best(
     round: &Round<'_>,
     vacancy: &ReplicaToReplace<'_>,
@@ -107,7 +108,7 @@ fn best(
         .filter_map(|id| Some((fit(id)?, round.replica_count(id), round.placer.tie_break(id), id)));
     let busy = || live().filter(|&id| !round.has_capacity(id)).filter_map(fit);
     match ranked.min() {
-        // A tight disk must not get replicas just because the roomy ones are busy.
+        // A nearly full disk must not get replicas just because the brokers with ample space are busy.
         Some((DiskFit::Tight, ..)) if busy().any(|fit| fit == DiskFit::Ample) => {
             Some(Err(NoDestination::Busy))
         }

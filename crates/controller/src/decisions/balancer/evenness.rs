@@ -1,11 +1,12 @@
-//! Brokers filled evenly: the fullest hands a replica, or a leadership, to the emptiest, one step at a time.
+//! Evens out load by moving one replica or leadership at a time from the most loaded broker to the least loaded.
 //!
-//! It begins where the fullest broker has a fifth more than the average, and ten more than the emptiest: less is not
-//! worth a copy, or is somebody's wish. It goes on until the fullest has no more than a tenth. So it ends, and does not
-//! begin again for every topic that comes and goes. No step puts two replicas into one rack that were in two.
+//! Balancing starts when the most loaded broker is more than 20% above the average and has at least ten more than the
+//! least loaded. A smaller difference is not worth a copy, or is intentional. It stops when that broker is at most 10%
+//! above the average. This hysteresis keeps it from restarting for every topic that is created or deleted. No move
+//! reduces the number of racks that a partition is in.
 //!
-//! Bytes come last, in the same way, where brokers tell how much they hold: large replicas go to where there is less, and
-//! small ones come back for them, so that the numbers stay even.
+//! Bytes are balanced last, in the same way, if the brokers report their sizes. Large replicas move to emptier brokers,
+//! and small ones move back in exchange, so that replica counts stay even.
 
 use std::collections::BTreeSet;
 
@@ -14,16 +15,16 @@ use protocol::{BrokerId, TopicPartition};
 
 use super::{Now, Reason, Round};
 
-/// How much more than the emptiest the fullest broker must have.
+/// The minimum difference between the most and the least loaded broker.
 #[derive(Clone, Copy)]
 struct Margin {
-    /// Before anything moves.
+    /// The difference at which balancing starts.
     noticeable: u64,
-    /// For it to go on.
+    /// The difference below which balancing stops.
     worth: u64,
 }
 
-/// Of replicas, and of leaderships.
+/// The margin for replica counts and leader counts.
 const COUNTS: Margin = Margin {
     noticeable: 10,
     worth: 2,
@@ -32,18 +33,18 @@ const BYTES: Margin = Margin {
     noticeable: 10 << 30,
     worth: 1 << 30,
 };
-/// Exchanges of one round.
+/// The maximum number of moves per round that balance replica counts.
 const MOVES: usize = 10;
-/// Exchanges of one round that even out bytes: each copies much.
+/// The maximum number of moves per round that balance bytes. Each copies a lot of data.
 const LARGE_MOVES: usize = 3;
 /// Smaller replicas are not worth moving to even out bytes.
 const LARGE_BYTES: u64 = 64 << 20;
-/// Leaderships that change hands in one round: they cost no copy.
+/// The maximum number of preferred leader changes per round. They copy no data.
 const LEADERS: usize = 100;
-/// Partitions of the fullest broker among which one step chooses.
+/// The maximum number of a broker's partitions that one step considers.
 const LOOKED_AT: usize = 1_000;
 
-/// How much of something a broker has.
+/// A broker's load in replicas, leaders or bytes.
 type Load = (u64, BrokerId);
 
 #[derive(Debug, Default)]
@@ -53,14 +54,14 @@ pub(super) struct Evenness {
     bytes: Spread,
 }
 
-/// Whether something is being evened out, with a margin between beginning and end.
+/// Tracks whether one kind of load is being balanced, with hysteresis between start and stop.
 #[derive(Debug, Default)]
 struct Spread {
     under_way: bool,
 }
 
 impl Spread {
-    /// Whether there is something to do, of these loads.
+    /// Returns whether these loads need balancing, and remembers the result.
     fn asks(&mut self, loads: &[Load], margin: Margin) -> bool {
         let (Some((least, _)), Some((most, _))) = (loads.iter().min(), loads.iter().max()) else {
             return false;
@@ -78,7 +79,8 @@ impl Spread {
 }
 
 impl Evenness {
-    /// Broker totals count only if they were reported after `since`.
+    /// Starts moves that balance replica counts, or else leaders, or else bytes. A broker's byte total counts only if
+    /// it was reported after `since`.
     pub(super) fn even_out(
         &mut self,
         round: &mut Round<'_>,
@@ -129,8 +131,8 @@ fn held_by(image: &ClusterImage, broker: BrokerId) -> u64 {
     }
 }
 
-/// Those of the fullest broker's partitions that could be changed now, and whose change `helps`. The limit comes last: what
-/// has been evened out already must not hide the rest.
+/// The fullest broker's partitions that can be changed now and for which `helps` is true. The limit is applied last, so
+/// that partitions that are already balanced do not hide the rest.
 fn movable<'a>(
     round: &Round<'a>,
     fullest: BrokerId,
@@ -152,7 +154,7 @@ fn takers(loads: &[Load], most: u64) -> BTreeSet<BrokerId> {
     light.map(|&(_, id)| id).collect()
 }
 
-/// The partition, where it is whole, at rest, and not changed in this round.
+/// Returns the partition if it has a leader and a full ISR, is not being reassigned, and has not moved in this round.
 fn unchanging<'a>(round: &Round<'a>, tp: TopicPartition) -> Option<&'a PartitionRegistration> {
     let partition = round.view.image.partition(tp)?;
     let is_whole = partition.leader.is_some() && partition.isr.len() == partition.replicas.len();
@@ -160,7 +162,7 @@ fn unchanging<'a>(round: &Round<'a>, tp: TopicPartition) -> Option<&'a Partition
     (is_whole && !is_taken).then_some(&**partition)
 }
 
-/// Whether the replica of `from` could be on `to` instead.
+/// Whether the replica on `from` may move to `to`.
 fn fits(
     round: &Round<'_>,
     tp: TopicPartition,
@@ -180,8 +182,8 @@ fn with_instead(partition: &PartitionRegistration, from: BrokerId, to: BrokerId)
     partition.replicas.iter().map(replace).collect()
 }
 
-/// Moves as large a replica as evens out the disks of the fullest broker and of one that holds less. Where that one has as
-/// many replicas already, it gives a small one back.
+/// Moves the largest suitable replica from the fullest broker to one that holds fewer bytes. If the destination already
+/// has at least as many replicas, a small one moves back in exchange.
 fn move_bytes(
     round: &mut Round<'_>,
     loads: &mut [Load],
@@ -198,7 +200,7 @@ fn move_bytes(
     };
     for at in 0..loads.len() {
         let (least, emptiest) = loads[at];
-        // More than half of what they are apart would only turn it round.
+        // Moving more than half the difference would only reverse the imbalance.
         let half = (most - least) / 2;
         if half == 0 || !round.has_capacity(emptiest) {
             continue;
@@ -262,7 +264,7 @@ fn move_one(
         if load + 1 >= most || !round.has_capacity(emptiest) {
             continue;
         }
-        // Who leads it has more to do with it than who does not: followers first.
+        // Prefer to move follower replicas, because moving a leader is more disruptive.
         let mut fitting: Vec<_> = candidates
             .iter()
             .filter(|(tp, partition)| fits(round, *tp, partition, fullest, emptiest))
@@ -283,7 +285,7 @@ fn move_one(
     false
 }
 
-/// Whether the partition is in as many racks afterwards.
+/// Whether the partition is in at least as many racks after the move.
 fn spares_racks(
     image: &ClusterImage,
     partition: &PartitionRegistration,
@@ -297,7 +299,7 @@ fn spares_racks(
     after.len() >= before.len()
 }
 
-/// Makes another replica the preferred leader of one of the partitions of whoever is that of the most.
+/// Changes the preferred leader of one partition, away from the broker that is preferred for the most partitions.
 fn hand_over_one(
     round: &mut Round<'_>,
     loads: &mut [Load],

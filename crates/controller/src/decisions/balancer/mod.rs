@@ -38,17 +38,17 @@ use self::round::Round;
 pub use self::stalls::stalled_reassignments;
 use super::{Now, Outcome, View};
 
-/// How long a replica or a leadership stays with the broker that got it for evenness' sake.
+/// How long a replica or leadership that was moved for balance stays on its new broker.
 const REST_MS: u64 = 3_600_000;
-/// How long a partition stays away from a broker that it filled, if that broker does not report its free space.
+/// How long a partition avoids a broker whose disk it filled, if that broker does not report its free space.
 const AVOID_MS: u64 = 600_000;
 
-/// The balancer's memory, which lasts as long as one claim.
+/// The balancer's in-memory state, which lasts as long as one claim.
 #[derive(Debug, Default)]
 pub struct Balancer {
     absences: DowntimeTracker,
     named_while_down: PinnedWhileDown,
-    /// What brokers got for evenness' sake, and until when it stays with them.
+    /// Replicas and leaderships that were moved for balance, and the time until which they may not move again.
     resting: BTreeMap<(TopicPartition, BrokerId), Now>,
     /// Destinations that ran out of space, and until when they are not tried again.
     avoided: BTreeMap<(TopicPartition, BrokerId), Now>,
@@ -57,7 +57,7 @@ pub struct Balancer {
     racks: racks::RackSpread,
     evenness: evenness::Evenness,
     stuck: Vec<Stuck>,
-    /// When something was last being copied: broker totals from before then are out of date.
+    /// When a copy was last in progress. Brokers' byte totals from before then are stale.
     copied_at: Now,
     /// The image of the last round.
     seen: ClusterImage,
@@ -124,7 +124,7 @@ impl Balancer {
         }
     }
 
-    /// Updates what is tracked per partition, at the cost of the changes since the last round.
+    /// Updates the per-partition state. The cost is proportional to the changes since the last round.
     fn follow_changes(&mut self, image: &ClusterImage, now: Now) {
         let delta = ImageDelta::between(&self.seen, image);
         if !delta.removed_topics.is_empty() {

@@ -1,4 +1,4 @@
-//! What operators have asked for, which the balancer must not undo.
+//! Tracks operators' placement requests, which the balancer must not undo.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use protocol::{BrokerId, TopicPartition};
 
 use super::{Now, Reason};
 
-/// Why the balancer last moved the partition; `None` if an operator did, nobody did, or it is not known.
+/// Why the balancer last moved the partition. `None` if an operator moved it, it was never moved, or the reason is
+/// unknown.
 pub(super) fn automatic_reason(image: &ClusterImage, tp: TopicPartition) -> Option<Reason> {
     Reason::from_record(image.assignment_origins.get(&tp)?.reason)
 }
@@ -55,7 +56,7 @@ struct GracePeriod {
 }
 
 impl PinnedWhileDown {
-    /// Looks at a partition that differs between two images.
+    /// Updates the grace period of a partition that differs between the two images.
     pub(super) fn observe(
         &mut self,
         before: &ClusterImage,

@@ -1,5 +1,5 @@
-//! Separates replicas that share a rack while another rack holds none: after healing had to do without a rack, or
-//! after `broker.rack` was corrected.
+//! Separates replicas that share a rack while another rack holds none. This happens after recovery ran while a rack was
+//! unavailable, or after `broker.rack` was corrected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,12 +14,12 @@ pub(super) struct RackSpread {
     /// The racks of the brokers that stay, as of the last round. Empty while one of them has no rack: during a rolling
     /// restart that introduces racks, the first broker with a rack would get a replica of every partition.
     racks: BTreeMap<BrokerId, String>,
-    /// Partitions that may be in too few racks. The others are not looked at.
+    /// Partitions that may be in too few racks. No others are checked.
     suspects: BTreeSet<TopicPartition>,
 }
 
 impl RackSpread {
-    /// The partition's replicas have changed.
+    /// Marks a partition to be checked again because its replicas have changed.
     pub(super) fn recheck(&mut self, tp: TopicPartition) {
         if !self.racks.is_empty() {
             self.suspects.insert(tp);

@@ -68,7 +68,7 @@ fn repair(
     let in_progress = operators::automatic_reason(round.view.image, tp).filter(|_| partition.is_reassigned());
     let mut target = before.clone();
     for replaced in unusable {
-        // Only the balancer's own moves are withdrawn, by giving the place back to the replica that was to leave.
+        // Only the balancer's own moves are withdrawn, by restoring the replica that was being removed.
         let source = original.iter().copied().find(|id| !target.contains(id));
         let source = source.filter(|_| partition.adding.contains(&replaced));
         let withdrawal = source.filter(|_| in_progress.is_some());
@@ -103,8 +103,8 @@ fn repair(
     }
 }
 
-/// Whether the replica stays on a drained broker because an operator put it there during the drain. It is replaced all
-/// the same once the broker is gone.
+/// Whether the replica stays on a drained broker because an operator put it there during the drain. It is still
+/// replaced once the broker is gone.
 fn overrides_drain(round: &Round<'_>, tp: TopicPartition, id: BrokerId) -> bool {
     let image = round.view.image;
     let is_gone = || {
@@ -132,7 +132,7 @@ fn last_resort(round: &Round<'_>, vacancy: &ReplicaToReplace<'_>, none: NoDestin
         .find(|id| partition.isr.contains(id) && !round.leaving.contains(id) && !vacancy.target.contains(id))
 }
 
-/// Whether a broker among the partition's target replicas has to make way for another.
+/// Whether a broker among the partition's target replicas must be replaced.
 fn must_be_replaced(
     round: &Round<'_>,
     tp: TopicPartition,
@@ -164,7 +164,7 @@ fn must_be_replaced(
             return false;
         }
     }
-    // An operator's destination is waited for, unless that keeps the partition from being healed.
+    // Wait for a destination that an operator chose, unless that blocks the partition's recovery.
     let needs_healing = || partition.original().iter().any(|id| round.leaving.contains(id));
     !(is_new(&id) && is_named()) || needs_healing()
 }

@@ -1,11 +1,11 @@
-//! What the balancer says of itself.
+//! The balancer's status report.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use protocol::{BrokerId, TopicPartition, features::REASSIGNMENT, grpc::v1::MoveReason};
 
-/// Stuck replicas that are reported per broker: enough to see what is wrong.
+/// The maximum number of stuck replicas reported per broker, which is enough to diagnose the problem.
 const STUCK_PER_BROKER: usize = 100;
 
 /// Why replicas are moved.
@@ -13,15 +13,15 @@ const STUCK_PER_BROKER: usize = 100;
 pub enum Reason {
     /// Their broker is gone.
     Recovery,
-    /// Their broker is to hold nothing.
+    /// Their broker is drained.
     Drain,
-    /// Their broker came back before they were built elsewhere.
+    /// Their broker came back before they were rebuilt elsewhere.
     Returned,
-    /// Another broker holds far fewer.
+    /// Another broker holds far fewer replicas.
     EvenReplicas,
     /// Another broker leads far fewer partitions.
     EvenLeaders,
-    /// Another broker's disks hold far less.
+    /// Another broker's disks hold far fewer bytes.
     EvenBytes,
     /// Two of them share a rack while another rack holds none.
     RackSpread,
@@ -30,7 +30,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// Whether the move can be given up without leaving a replica on a broker that it has to leave.
+    /// Whether the move can be abandoned without leaving a replica on a broker that is gone or drained.
     pub(super) fn is_optional(self) -> bool {
         !matches!(self, Self::Recovery | Self::Drain)
     }
@@ -79,34 +79,34 @@ impl fmt::Display for Reason {
     }
 }
 
-/// One partition's exchange.
+/// A change of one partition's target replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
-    /// Which.
+    /// The partition.
     pub partition: TopicPartition,
-    /// The replicas that there were to be.
+    /// The target replicas before the move.
     pub from: Vec<BrokerId>,
-    /// Those that there are to be now.
+    /// The new target replicas.
     pub to: Vec<BrokerId>,
-    /// Why.
+    /// The reason for the move.
     pub reason: Reason,
 }
 
 /// A move that cannot start or finish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stuck {
-    /// Which.
+    /// The partition.
     pub partition: TopicPartition,
-    /// The broker that the replica is to leave; if none leaves, the broker that the move waits for.
+    /// The broker that the replica must leave or, if no replica leaves, the broker that the move waits for.
     pub broker: BrokerId,
-    /// What is in the way.
+    /// What blocks the move.
     pub why: Obstacle,
 }
 
 /// What keeps a move from starting or finishing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    /// No replica can be copied from.
+    /// The partition has no leader to copy from.
     #[error("the partition has no leader to copy from")]
     NoLeader,
     /// The replication factor is as high as the number of brokers left.
@@ -118,7 +118,7 @@ pub enum Obstacle {
     /// Every possible destination is at its file limit; this is one of them.
     #[error("broker {0} cannot open the files of another replica")]
     FileLimit(BrokerId),
-    /// The move needs this broker.
+    /// The move needs this broker, which is down.
     #[error("the move needs broker {0}, which is down")]
     BrokerDown(BrokerId),
     /// Any other destination would put two replicas into one rack.
@@ -139,7 +139,7 @@ pub enum Obstacle {
     /// The broker is unregistered, and recovery is turned off.
     #[error("its broker is unregistered, and ottla.replica.recovery.delay.ms=-1 turns rebuilding off")]
     RecoveryOff,
-    /// The cluster's feature level has no reassignments.
+    /// The cluster's `metadata.version` does not support reassignments.
     #[error("moving replicas needs metadata.version {REASSIGNMENT}")]
     FeatureLevel,
     /// Replicas share a rack, and balancing is turned off.
@@ -216,7 +216,7 @@ impl Obstacle {
 pub(super) struct StuckList(BTreeMap<BrokerId, Vec<Stuck>>);
 
 impl StuckList {
-    /// Adds one unless the broker has reached the limit; whether it did.
+    /// Adds a stuck move unless the broker has reached the limit. Returns whether it was added.
     pub(super) fn push(&mut self, partition: TopicPartition, broker: BrokerId, why: Obstacle) -> bool {
         let listed = self.0.entry(broker).or_default();
         let has_room = listed.len() < STUCK_PER_BROKER;
@@ -235,38 +235,39 @@ impl StuckList {
     }
 }
 
-/// A broker that is away.
+/// A broker that is down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Absent {
-    /// Who.
+    /// The broker.
     pub broker: BrokerId,
-    /// For how long, as far as this controller knows, in milliseconds.
+    /// How long it has been down, as far as this controller knows, in milliseconds.
     pub for_ms: u64,
-    /// When its replicas are built elsewhere, in milliseconds from now; `None`: not by themselves.
+    /// The time until its replicas are rebuilt elsewhere, in milliseconds; `None` if they are not rebuilt
+    /// automatically.
     pub recovery_in_ms: Option<u64>,
 }
 
-/// What the balancer goes by and does.
+/// The balancer's current inputs and moves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Balance {
-    /// Brokers that are away.
+    /// Brokers that are down.
     pub absent: Vec<Absent>,
-    /// Brokers that are to hold nothing.
+    /// Brokers that are drained.
     pub drained: Vec<BrokerId>,
     /// Brokers that are unregistered and still have replicas assigned.
     pub unregistered: Vec<BrokerId>,
     /// How many partitions have replicas that an operator placed.
     pub pinned_partitions: usize,
-    /// What it has begun.
+    /// The balancer's moves in progress.
     pub moves: Vec<Move>,
-    /// Of these, those whose new copies wait, and the brokers whose disks are full.
+    /// The moves that wait for disk space, each with the destination brokers whose disks are full.
     pub lack_room: BTreeMap<TopicPartition, Vec<BrokerId>>,
-    /// What it cannot begin.
+    /// The moves that cannot start or finish.
     pub stuck: Vec<Stuck>,
 }
 
 impl Balance {
-    /// Adds stalled reassignments, except where the balancer has already said why it cannot redirect them.
+    /// Adds stalled reassignments, except those that the balancer has already reported as stuck.
     pub fn add_stalled(&mut self, stalled: Vec<Stuck>) {
         let key = |stuck: &Stuck| (stuck.partition, stuck.broker);
         let listed: BTreeSet<_> = self.stuck.iter().map(key).collect();

@@ -1,4 +1,4 @@
-//! One round of the balancer: what it works from, and what it has decided so far.
+//! One round of the balancer: its inputs and its decisions so far.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,8 @@ use super::report::StuckList;
 use super::{Move, Obstacle, Reason, operators};
 use crate::decisions::{Now, Placer, View, free_space::copies_without_space, reassignments::reassign};
 
-/// Replicas that are built on one broker at a time: enough to keep its disk busy, few enough that a partition is soon
-/// whole.
+/// The maximum number of concurrent copies to one broker: enough to keep its disk busy, and few enough that each
+/// finishes soon.
 const COPIES_PER_BROKER: usize = 10;
 
 pub(super) struct Round<'a> {
@@ -20,14 +20,14 @@ pub(super) struct Round<'a> {
     pub(super) now: Now,
     pub(super) absences: &'a DowntimeTracker,
     pub(super) placer: Placer<'a>,
-    /// Brokers that replicas are to leave: gone for long, unregistered or drained.
+    /// Brokers that replicas must leave: down for longer than the recovery delay, unregistered or drained.
     pub(super) leaving: BTreeSet<BrokerId>,
     /// Copies in progress that do not fit on their destination.
     pub(super) without_space: BTreeSet<(TopicPartition, BrokerId)>,
     avoided: &'a BTreeMap<(TopicPartition, BrokerId), Now>,
-    /// Copies that are making progress, by destination; operators' too.
+    /// The number of copies that are making progress, by destination, including those that operators started.
     copies: BTreeMap<BrokerId, usize>,
-    /// Replicas that brokers got in this round. The view does not show them.
+    /// The number of replicas assigned to each broker in this round. The view does not include them.
     added: BTreeMap<BrokerId, usize>,
     moved: BTreeSet<TopicPartition>,
     pub(super) moves: Vec<Move>,
@@ -46,7 +46,7 @@ impl<'a> Round<'a> {
         let image = view.image;
         let drained = image.brokers.keys().copied().filter(|&id| is_drained(image, id));
         let without_space = copies_without_space(view);
-        // A stalled copy takes no slot, or ten of them would block all healing towards their broker.
+        // A stalled copy takes no slot, or ten of them would block all recovery onto their broker.
         let mut copies = BTreeMap::new();
         for &tp in &image.reassigned {
             let Some(partition) = image.partition(tp).filter(|partition| partition.leader.is_some()) else {
@@ -75,15 +75,16 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Starts or redirects the partition's reassignment; whether it could.
+    /// Starts or redirects the partition's reassignment. Returns whether it produced a record.
     pub(super) fn reassign(&mut self, tp: TopicPartition, target: &[BrokerId], reason: Reason) -> bool {
         let image = self.view.image;
-        // The view does not have what this round has decided: a second record would contradict the first.
+        // The view does not include this round's decisions, so a second record would contradict the first.
         let Some(partition) = image.partition(tp).filter(|_| !self.has_moved(tp)) else {
             return false;
         };
         let origin = AssignmentOrigin {
-            // An operator's reassignment stays theirs when one broker in it is replaced, so it is never called off.
+            // An operator's reassignment remains the operator's when one of its brokers is replaced, so the balancer
+            // never cancels it.
             reason: if operators::is_reassigning(image, tp) {
                 MoveReason::Operator
             } else {

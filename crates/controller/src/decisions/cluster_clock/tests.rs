@@ -1,4 +1,4 @@
-//! One wrong clock neither deletes nor stops deletion, wherever brokers and controllers run.
+//! Tests that one wrong clock neither causes nor blocks deletion, however brokers and controllers share hosts.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ const DAY: i64 = 24 * HOUR;
 const T: i64 = EARLIEST_MS + 700 * DAY;
 const HOSTS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-/// What is agreed on by brokers with these hosts and clocks, and a controller with a clock that is right.
+/// The cluster time for brokers with these hosts and clocks, and a controller whose clock is correct.
 fn agreed(clocks: &[(&str, Option<i64>)]) -> Option<i64> {
     most_say(clocks.iter().copied(), T)
 }
 
-/// Brokers on hosts of their own.
+/// The cluster time for brokers on separate hosts.
 fn apart(clocks: &[Option<i64>]) -> Option<i64> {
     most_say(HOSTS.into_iter().zip(clocks.iter().copied()), T)
 }
@@ -28,7 +28,7 @@ fn one_of_three_decides_nothing() {
     for wrong in [0, T - 30 * DAY, T + 30 * DAY, i64::MAX] {
         let three = [Some(wrong), Some(T), Some(T)];
         assert_eq!(apart(&three), Some(T), "{wrong}");
-        // All on one host, each with a clock of its own.
+        // All brokers are on one host, each with its own clock.
         assert_eq!(agreed(&three.map(|clock| ("a", clock))), Some(T), "{wrong}");
     }
 }
@@ -101,7 +101,7 @@ fn clocks_go_on_after_their_brokers_have_gone() {
         let agreed = clocks.agreed_ms(&image, T, Now(passed));
         assert_eq!(agreed, Some(T + passed as i64));
     }
-    // It came back as an earlier release, which tells nothing.
+    // The broker restarted with an older release, which does not report its clock.
     clocks.told(BrokerId(2), 0, Now(60_000));
     assert_eq!(clocks.agreed_ms(&image, T, Now(60_000)), None);
 }
@@ -115,14 +115,14 @@ fn a_broker_that_was_unregistered_is_not_waited_for() {
     assert_eq!(clocks.agreed_ms(&image(1), later, Now(FRESH_MS)), Some(later));
 }
 
-/// Clocks that are right but for the lateness of heartbeats.
+/// Clocks that are correct except for heartbeat latency.
 fn right() -> impl Strategy<Value = i64> {
     T - 1000..=T
 }
 
 proptest! {
-    /// However many brokers there are, on machines of their own or several on one, and whichever of them are
-    /// silent: one machine's clock does not bring the time forward.
+    /// One machine's clock cannot advance the cluster time, for any number of brokers, any placement on machines and
+    /// any set of brokers that do not report.
     #[test]
     fn one_machine_ahead_deletes_nothing(
         wrong in any::<i64>(),
@@ -134,7 +134,7 @@ proptest! {
         prop_assert!(most_say(clocks, T).is_none_or(|agreed| agreed <= T));
     }
 
-    /// Where three machines or more tell their clocks, a wrong one does not hold the time up either.
+    /// If at least three machines report their clocks, one wrong clock cannot hold the cluster time back either.
     #[test]
     fn one_machine_behind_stops_nothing(
         wrong in any::<i64>(),
@@ -145,7 +145,7 @@ proptest! {
         prop_assert!(agreed.is_some_and(|agreed| (T - 1000..=T).contains(&agreed)), "{:?}", agreed);
     }
 
-    /// A broker that falls silent never makes the others delete earlier.
+    /// A broker that stops reporting never makes the others delete earlier.
     #[test]
     fn silence_brings_nothing_forward(
         clocks in prop::collection::vec(prop::option::of(EARLIEST_MS..T + 90 * DAY), 1..HOSTS.len()),

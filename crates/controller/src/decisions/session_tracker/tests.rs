@@ -1,4 +1,4 @@
-//! A tracker's whole life, event by event.
+//! Tests that drive a session tracker event by event.
 
 use metadata::{BrokerRegistration, records};
 use protocol::LeaderEpoch;
@@ -61,7 +61,7 @@ fn probe(session: SessionId) -> SessionAction {
     }
 }
 
-/// The only probe among what there is to do.
+/// Asserts that the only action is a probe, and returns its session.
 fn only_probe(actions: Vec<SessionAction>) -> SessionId {
     match actions.as_slice() {
         [SessionAction::Probe { session, .. }] => {
@@ -107,14 +107,14 @@ fn a_broker_that_is_silent_to_a_new_controller_has_its_full_session_timeout() {
 fn a_broker_that_came_meanwhile_is_not_fenced_by_an_old_probe() {
     let mut tracker = SessionTracker::new(TIMEOUT, &image(false), Now(0));
     let expected = only_probe(tracker.tick(Now(500)));
-    // As another incarnation: the one that was asked for is dead, this one is not.
+    // The broker connects as a new incarnation. The probed incarnation is dead, but this one is alive.
     let reborn = IncarnationId::from_slice(&[2; 16]).expect("16 bytes");
     let address = "host:1".to_owned();
     let session = tracker.connected(B, BrokerEpoch(11), reborn, address, Offset(11), Now(510));
     for late in [ProbeResult::Refused, ProbeResult::OtherIncarnation] {
         assert_eq!(tracker.probe_result(B, expected, late, Now(520)), None);
     }
-    // Its own probe is another matter.
+    // A probe of the new session does count.
     let actions = tracker.disconnected(B, session, Now(530));
     assert!(
         matches!(actions.as_slice(), [SessionAction::Probe { incarnation, .. }] if *incarnation == reborn)
@@ -162,7 +162,7 @@ fn no_more_probes_at_once_than_bounded_and_who_waits_longest_is_next() {
     let mut tracker = SessionTracker::new(TIMEOUT, &image, Now(0));
     let mut asked = Vec::new();
     let mut now = 500;
-    // Each probe is answered by silence, and is due again before the others had their turn.
+    // Each probe times out, and is due again before the other brokers have been probed.
     while asked.len() < many as usize {
         assert_eq!(tracker.next_deadline(), Some(Now(now.min(500))));
         let actions = tracker.tick(Now(now));
