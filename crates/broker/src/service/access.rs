@@ -56,7 +56,7 @@ pub(crate) struct Allowed<'a> {
 }
 
 impl<'a> Allowed<'a> {
-    /// The topic for as long as the view lives.
+    /// The topic, borrowed for the lifetime of the view.
     pub(crate) fn topic(self) -> &'a Arc<Topic> {
         self.topic
     }
@@ -87,7 +87,7 @@ impl Service {
         self
     }
 
-    /// The parts of the broker.
+    /// The broker's components.
     pub(super) fn broker(&self, _: Grant) -> &Arc<BrokerContext> {
         &self.broker
     }
@@ -101,7 +101,7 @@ impl Service {
         self.view_of(self.broker.images.current())
     }
 
-    /// Another image, as the caller may see it.
+    /// The caller's view of the given image.
     pub(crate) fn view_of(&self, image: Arc<ClusterImage>) -> View {
         let judge = self.judge.clone();
         View { image, judge }
@@ -118,17 +118,17 @@ impl Service {
         self.judge.authorize(&image, operation, resource)
     }
 
-    /// Whether the caller may do this to the cluster as a whole.
+    /// Authorizes an operation on the cluster.
     pub(crate) fn authorize_cluster(&self, operation: Operation) -> Result<Grant, ErrorCode> {
         self.authorize(operation, THE_CLUSTER)
     }
 
-    /// Whether the caller may do this to a group.
+    /// Authorizes an operation on a group.
     pub(crate) fn authorize_group(&self, operation: Operation, group: &str) -> Result<Grant, ErrorCode> {
         self.authorize(operation, of(ResourceType::Group, group))
     }
 
-    /// Whether the caller may do this under a transactional id.
+    /// Authorizes an operation on a transactional id.
     pub(crate) fn authorize_transactional_id(
         &self,
         operation: Operation,
@@ -290,19 +290,19 @@ impl View {
         self.judge.may(&self.image, operation, resource)
     }
 
-    /// Whether the caller may do something with a group.
+    /// Whether an operation is allowed on a group.
     pub(crate) fn may_with_group(&self, group: &str, operation: Operation) -> bool {
         let resource = of(ResourceType::Group, group);
         self.judge.may(&self.image, operation, resource)
     }
 
-    /// Whether the caller may do something under a transactional id.
+    /// Whether an operation is allowed on a transactional id.
     pub(crate) fn may_with_transactional_id(&self, id: &str, operation: Operation) -> bool {
         let resource = of(ResourceType::TransactionalId, id);
         self.judge.may(&self.image, operation, resource)
     }
 
-    /// Whether the caller may do something with the cluster as a whole.
+    /// Whether an operation is allowed on the cluster.
     pub(crate) fn may_with_cluster(&self, operation: Operation) -> bool {
         self.judge.may(&self.image, operation, THE_CLUSTER)
     }

@@ -1,4 +1,4 @@
-//! ACLs: which there are, changing them, and what follows from them.
+//! Lists, changes and explains ACLs.
 
 use std::sync::Arc;
 
@@ -11,14 +11,14 @@ use super::access::Grant;
 use super::{Service, not_allowed};
 use crate::controller_client::ControllerError;
 
-/// Whether somebody may do something, and why.
+/// An authorization decision and its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Explanation {
-    /// Whether the client may.
+    /// Whether the operation is allowed.
     pub(crate) is_allowed: bool,
     /// The reason, as a sentence.
     pub(crate) reason: &'static str,
-    /// The ACL that decided; `None` where it was none.
+    /// The deciding ACL, or `None` if no ACL decided.
     pub(crate) acl: Option<AclBinding>,
 }
 
@@ -30,7 +30,7 @@ impl Service {
         Ok(self.view().whole(grant).acls.clone())
     }
 
-    /// One result for each ACL, in the order of the request.
+    /// Creates ACLs. Returns one result per ACL, in request order.
     pub(crate) async fn create_acls(
         &self,
         mut request: CreateAclsRequest,
@@ -45,7 +45,7 @@ impl Service {
         Ok(controller.create_acls(request, deadline).await?.results)
     }
 
-    /// What each filter has removed, in the order of the request.
+    /// Deletes ACLs. Returns the ACLs that each filter removed, in request order.
     pub(crate) async fn delete_acls(
         &self,
         mut request: DeleteAclsRequest,
@@ -63,7 +63,7 @@ impl Service {
         Ok(controller.delete_acls(request, deadline).await?.results)
     }
 
-    /// Whether `client` may do `operation` to `resource`, by this broker's settings and the ACLs that it knows.
+    /// Explains whether `client` may perform `operation` on `resource`, using this broker's settings and ACLs.
     pub(crate) fn explain(
         &self,
         client: Client<'_>,
@@ -77,7 +77,7 @@ impl Service {
         Ok(explanation(&decision, resource))
     }
 
-    /// Without an authorizer nobody judges by ACLs: there are none to see, and none are added.
+    /// The authorizer. Without one, ACLs are not enforced and ACL requests fail with `SECURITY_DISABLED`.
     fn authorizer(&self, grant: Grant) -> Result<&Arc<Authorizer>, ControllerError> {
         let authorizer = self.broker(grant).config.authorizer.as_ref();
         authorizer.ok_or_else(|| ControllerError::Refused {

@@ -1,6 +1,6 @@
-//! Byte-rate quotas for gRPC, which has no throttle time to tell a client: a call over its quota waits in the broker.
+//! Byte-rate quotas for gRPC. Its responses have no throttle time, so a call over its quota waits in the broker.
 //!
-//! It waits before it takes anything that other clients share. Bytes count at the broker that the client has called.
+//! The call waits before it acquires any shared resource. Bytes are charged at the broker that the client called.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use tokio::time::sleep;
 use super::Service;
 use super::access::Grant;
 
-/// How soon a call that waits notices that its quota was raised.
+/// How often a throttled call checks whether its quota was raised.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 impl Service {
-    /// Returns once the caller has used no more than this quota allows.
+    /// Waits until the caller is within this quota.
     pub(crate) async fn wait_for_quota(&self, key: QuotaKey) {
         loop {
             let wait = self.charge_quota(key, 0);
@@ -25,7 +25,7 @@ impl Service {
         }
     }
 
-    /// Notes bytes that the caller has written or read; says how long it is over its quota from now on.
+    /// Charges bytes that the caller wrote or read. Returns the remaining throttle time.
     pub(crate) fn charge_quota(&self, key: QuotaKey, bytes: usize) -> Duration {
         let quotas = &self.broker(Grant::FREE).quotas;
         quotas.charge_bytes(key, self.caller(), bytes)

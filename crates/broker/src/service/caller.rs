@@ -56,7 +56,7 @@ pub(crate) enum Identity {
 }
 
 impl Caller {
-    /// Who sent a gRPC request to the listener.
+    /// The sender of a gRPC request to `listener`.
     pub(crate) fn over_grpc<T>(request: &Request<T>, listener: &Arc<str>) -> Self {
         let program = request.metadata().get("user-agent");
         let program = program
@@ -94,7 +94,7 @@ fn principal<T>(request: &Request<T>) -> Principal {
     proved.cloned().unwrap_or_else(Principal::anonymous)
 }
 
-/// Where a gRPC request comes from.
+/// The remote address of a gRPC request.
 fn peer_address<T>(request: &Request<T>) -> SocketAddr {
     let ConnectInfo(address) = *request
         .extensions()

@@ -27,7 +27,7 @@ use crate::peers::kafka_error;
 
 type Changed<T> = Result<T, ControllerError>;
 
-/// The error of a whole request that the caller may not make.
+/// The top-level error for an unauthorized request.
 pub(super) fn not_allowed(code: ErrorCode) -> ControllerError {
     ControllerError::Refused {
         code,
@@ -35,7 +35,7 @@ pub(super) fn not_allowed(code: ErrorCode) -> ControllerError {
     }
 }
 
-/// Takes out what the caller may not do, with the answer to it.
+/// Removes the items that `refused` rejects, and returns their error results.
 fn sort_out<T, A>(items: &mut Vec<T>, refused: impl Fn(&T) -> Option<A>) -> Vec<A> {
     let mut answers = Vec::new();
     items.retain(|item| {
@@ -47,7 +47,7 @@ fn sort_out<T, A>(items: &mut Vec<T>, refused: impl Fn(&T) -> Option<A>) -> Vec<
     answers
 }
 
-/// How many partitions a topic had before the change that `operation` stands for.
+/// A topic's partition count before the change, if the caller may perform `operation` on it.
 fn partitions_of(view: &View, topic: &str, operation: Operation) -> Option<usize> {
     let topic = view.topic_named(topic, operation).ok()?;
     Some(topic.partitions.len())
@@ -57,13 +57,13 @@ fn succeeded(error: Option<&KafkaError>) -> bool {
     error.is_none_or(|error| error.code == 0)
 }
 
-/// The error of one item that the caller may not change.
+/// The error for one unauthorized item.
 fn of_item(code: ErrorCode) -> KafkaError {
     kafka_error(code, "not authorized")
 }
 
 impl Service {
-    /// Refuses the change of a caller that has made too many partitions, or deleted them (KIP-599).
+    /// Rejects the change if the caller exceeds its controller mutation quota (KIP-599).
     fn refuse_haste(&self, change: ApiKey) -> Changed<()> {
         if self.caller().hasty == QuotaViolationPolicy::Delayed {
             return Ok(());
@@ -78,7 +78,7 @@ impl Service {
         })
     }
 
-    /// Notes partitions that were made or deleted for the caller.
+    /// Charges created or deleted partitions to the caller's mutation quota.
     fn charge_changes(&self, partitions: usize) {
         let quotas = &self.broker(Grant::FREE).quotas;
         quotas.charge_changes(self.caller(), partitions);
@@ -94,7 +94,7 @@ impl Service {
             self.refuse_haste(ApiKey::CreateTopics)?;
         }
         let view = self.view();
-        // Who may create anything needs no rights to the single name.
+        // Create on the cluster covers every topic name.
         let all = view.may_with_cluster(Operation::Create);
         let refused = sort_out(&mut request.topics, |topic| {
             (!all && view.authorize_topic(&topic.name, Operation::Create).is_err()).then(|| CreatedTopic {
@@ -230,7 +230,7 @@ impl Service {
     fn authorize_alteration(&self, resource: &AlterConfigsResource) -> Result<Grant, ErrorCode> {
         match records::resource_from_record(resource.resource_type, &resource.resource_name) {
             Ok(resource) => self.authorize_configs(Operation::AlterConfigs, &resource),
-            // It names nothing: the controller says why.
+            // The resource is invalid. The controller reports why.
             Err(_) if resource.resource_type == ConfigResourceType::Topic as i32 => {
                 let view = self.view();
                 view.authorize_topic(&resource.resource_name, Operation::AlterConfigs)
@@ -239,7 +239,7 @@ impl Service {
         }
     }
 
-    /// Whether the caller may see or change what is set for a resource. Brokers have no ACLs of their own.
+    /// Authorizes describing or altering a resource's configuration. Brokers use the cluster's ACLs.
     pub(super) fn authorize_configs(
         &self,
         operation: Operation,
@@ -252,7 +252,7 @@ impl Service {
         }
     }
 
-    /// No partitions mean all of them.
+    /// Elects leaders. An empty partition list means all partitions.
     pub(crate) async fn elect_leaders(
         &self,
         request: ElectLeadersRequest,
@@ -265,7 +265,7 @@ impl Service {
         controller.elect_leaders(request, deadline).await
     }
 
-    /// Has chosen replicas lead partitions that no replica with every record can lead.
+    /// Makes the chosen replicas leaders of partitions that have no complete replica available.
     pub(crate) async fn recover_partitions(
         &self,
         request: RecoverPartitionsRequest,
@@ -282,7 +282,7 @@ impl Service {
         controller.recover_partitions(request, deadline).await
     }
 
-    /// Exchanges the replicas of partitions.
+    /// Starts or cancels partition reassignments.
     pub(crate) async fn alter_reassignments(
         &self,
         request: AlterPartitionReassignmentsRequest,
@@ -301,7 +301,7 @@ impl Service {
         controller.alter_partition_reassignments(request, deadline).await
     }
 
-    /// Has a broker hand over what it holds, or take part again.
+    /// Starts or stops draining a broker.
     pub(crate) async fn drain_broker(
         &self,
         request: DrainBrokerRequest,
@@ -337,8 +337,8 @@ impl Service {
     }
 }
 
-/// The answer to a deletion that the caller may not ask for. One that it may not even see stays without its name where it
-/// was named by its id.
+/// The result for an unauthorized topic deletion. If the request gave a topic id and the caller may not describe the
+/// topic, the result omits the name.
 fn refused_deletion(view: &View, topic: &WireTopicRef) -> Option<DeletedTopic> {
     if view.may_with_cluster(Operation::Delete) {
         return None;
@@ -348,7 +348,7 @@ fn refused_deletion(view: &View, topic: &WireTopicRef) -> Option<DeletedTopic> {
         Some(id) if topic.name.is_empty() => TopicRef::Id(id),
         _ => TopicRef::Name(topic.name.clone()),
     };
-    // What is not there is the controller's to say.
+    // The controller reports unknown topics.
     let Err(code @ ErrorCode::TopicAuthorizationFailed) = view.topic(&reference, Operation::Delete) else {
         return None;
     };

@@ -1,4 +1,4 @@
-//! Which replica a consumer reads from (KIP-392): one in its own rack, where the cluster is told to look at racks.
+//! Selects the replica that a consumer fetches from (KIP-392). The rack-aware selector prefers the consumer's rack.
 
 use metadata::{ClusterImage, Topic};
 use protocol::{BrokerId, Offset, PartitionIndex};
@@ -10,10 +10,11 @@ use crate::config::ReplicaSelector;
 use crate::partitions::read::ReadFrom;
 
 impl Service {
-    /// From where the partition is read whose replica here is `replica`, by a consumer in `rack` that has come to `from`.
+    /// Selects where a consumer reads a partition. `replica` is the local replica, and `reader` is the consumer's rack
+    /// and fetch offset.
     ///
-    /// Only the leader sends consumers away: it knows who is in sync. A follower answers as long as it follows; one that
-    /// has lost its leader would let them wait for records that others have.
+    /// Only the leader redirects consumers, because it knows the ISR. A follower serves fetches only while it is
+    /// connected to its leader. Otherwise consumers would wait for records that other replicas already have.
     pub(super) fn read_from(
         &self,
         grant: Grant,
@@ -57,7 +58,7 @@ impl Service {
             })
         };
         let followers = replica.readable_followers(from).into_iter();
-        // The one that has most; of equals always the same, so that a consumer stays where it is.
+        // Pick the highest end offset. Break ties by broker id, so that a consumer stays on one replica.
         let closest = followers
             .filter(|(id, _)| near(*id))
             .max_by_key(|&(id, end)| (end, std::cmp::Reverse(id)));

@@ -1,4 +1,4 @@
-//! What a client may know of the cluster: from this broker's image, or from the active controller.
+//! Cluster information for clients, from this broker's image or from the active controller.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::{Service, TopicRef, View, not_allowed};
 use crate::controller_client::ControllerError;
 use crate::session::ImageStore;
 
-/// A broker that has heard of no controller since its start knows nothing, which is not the same as a cluster without
+/// The broker has not reached a controller since it started. Its empty image must not be reported as a cluster without
 /// topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -24,7 +24,7 @@ use crate::session::ImageStore;
 )]
 pub(crate) struct NoMetadataYet;
 
-/// The cluster as a broker knows it.
+/// The current image, or an error if no metadata has arrived yet.
 fn known_image(images: &ImageStore) -> Result<Arc<ClusterImage>, NoMetadataYet> {
     let image = images.current();
     if image.offset.is_none() {
@@ -34,30 +34,32 @@ fn known_image(images: &ImageStore) -> Result<Arc<ClusterImage>, NoMetadataYet> 
 }
 
 impl Service {
-    /// This broker.
+    /// This broker's id.
     pub(crate) fn broker_id(&self) -> BrokerId {
         self.broker(Grant::FREE).config.node_id
     }
 
-    /// The listener that the caller came in on: addresses in answers are this listener's.
+    /// The caller's listener. Responses advertise this listener's addresses.
     pub(crate) fn listener(&self) -> &str {
         &self.caller().connection.listener
     }
 
-    /// The cluster as this broker knows it: what is looked at for a client that has been authorized.
+    /// The unfiltered current image, for requests that are already authorized.
     pub(super) fn image(&self) -> Arc<ClusterImage> {
         self.broker(Grant::FREE).images.current()
     }
 
-    /// The cluster as this broker knows it, and as the caller may see it.
+    /// The caller's view of the current image, or an error if no metadata has arrived yet.
     pub(crate) fn known_view(&self) -> Result<View, NoMetadataYet> {
         known_image(&self.broker(Grant::FREE).images).map(|image| self.view_of(image))
     }
 
-    /// The image to answer from about these topics, or about all. A client that asks for metadata has often just lost
-    /// the leader that this broker has lost too: within tens of milliseconds there is another one, and an answer that
-    /// still named the dead one would cost the client its next refresh, a second or more. So the answer waits for the
-    /// election, for as long as [`replication::streams::LOST_FOR`] at the most.
+    /// The view for a metadata response about the `asked` topics, or about all topics.
+    ///
+    /// If this broker has lost its connection to one of their leaders, this waits for the election, for at most
+    /// [`replication::streams::LOST_FOR`]. The client has often just lost that leader too, and a new one is elected
+    /// within tens of milliseconds. Returning the dead leader would delay the client until its next refresh, by a
+    /// second or more.
     pub(crate) async fn settled_view(&self, asked: Option<&[TopicRef]>) -> View {
         self.view_of(self.settled_image(asked).await)
     }
@@ -77,14 +79,14 @@ impl Service {
                     .find_map(|topic| self.led_by_the_lost(topic)),
             };
             let Some(until) = until else { return image };
-            // Time out or not, the next round decides; without a publisher there is nothing to wait for.
+            // The next iteration handles both a timeout and a change. Stop waiting if the sender is gone.
             if let Ok(Err(_)) = tokio::time::timeout_at(until, images.changed()).await {
                 return image;
             }
         }
     }
 
-    /// Until when an answer about this topic should wait for an election.
+    /// The deadline for awaiting an election, if one of the topic's leaders was just lost.
     fn led_by_the_lost(&self, topic: &Topic) -> Option<Instant> {
         let lost = &self.broker(Grant::FREE).lost_leaders;
         topic
@@ -93,12 +95,12 @@ impl Service {
             .find_map(|partition| lost.lost_until(partition.leader?))
     }
 
-    /// How many partitions one answer describes at most.
+    /// The maximum number of partitions in one response.
     pub(crate) fn max_partitions_described(&self) -> usize {
         self.broker(Grant::FREE).config.max_partitions_described
     }
 
-    /// The controllers, and how far each has the metadata log.
+    /// Describes the controllers and their positions in the metadata log.
     pub(crate) async fn describe_quorum(
         &self,
         deadline: Instant,
@@ -109,7 +111,7 @@ impl Service {
             .describe_quorum(DescribeQuorumRequest {}, deadline)
             .await
     }
-    /// What the cluster moves by itself.
+    /// Describes the balancer's automatic reassignments.
     pub(crate) async fn describe_balance(
         &self,
         deadline: Instant,

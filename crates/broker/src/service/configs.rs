@@ -7,20 +7,20 @@ use security::acl::Operation;
 
 use super::Service;
 
-/// Why this broker cannot say what holds.
+/// Why this broker cannot describe a resource's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotDescribed {
     #[error("topic {0} does not exist")]
     NoSuchTopic(TopicName),
     #[error("not authorized")]
     Refused(ErrorCode),
-    /// Its static values are known to that broker alone.
+    /// Only that broker knows its static configuration.
     #[error("this is broker {me}: ask broker {owner} for its own configuration")]
     OfAnother { me: BrokerId, owner: BrokerId },
 }
 
 impl Service {
-    /// What holds for a resource, from this broker's image and its own static configuration.
+    /// A resource's effective configuration, from this broker's image and static configuration.
     pub(crate) fn describe_configs(
         &self,
         resource: &ConfigResource,

@@ -1,4 +1,4 @@
-//! Where groups and transactions are coordinated.
+//! Locates group and transaction coordinators.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,15 +11,15 @@ use super::access::Grant;
 use super::{Service, TopicRef};
 use crate::coordinators::{Located, located_in, transaction_located_in, transactions_served};
 
-/// For the client; the broker's log says why.
+/// The message for the client. The broker's log has the reason.
 const NOT_SERVED: &str =
     "This cluster has no transactions before its administrator runs `ottla features upgrade`.";
 
-/// For how long a coordinator is not named to which this broker has lost its connection. By then it is back, or the
-/// controller has fenced it.
+/// How long a coordinator is withheld from clients after this broker loses its connection to it. By then it has
+/// reconnected, or the controller has fenced it.
 const LOST_FOR: Duration = Duration::from_secs(3);
 
-/// What has a coordinator.
+/// The coordinator type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Coordinated {
     Group,
@@ -27,9 +27,9 @@ pub(crate) enum Coordinated {
 }
 
 impl Service {
-    /// An image in which all coordinators of a kind can be [located](Self::locate). The first question of all has their
-    /// topic created, which may take seconds. Clients ask when they have lost a coordinator: where this broker has lost it
-    /// too, the answer waits for the next one, for a moment.
+    /// Returns an image in which all coordinators of a type can be [located](Self::locate). The first request creates
+    /// their internal topic, which may take seconds. Clients ask after losing a coordinator, so if this broker has lost
+    /// it too, this waits briefly for its successor.
     pub(crate) async fn coordinators(
         &self,
         of: Coordinated,
@@ -49,8 +49,8 @@ impl Service {
         Ok(self.settled_image(Some(&[topic])).await)
     }
 
-    /// The broker that coordinates `key`. One that seems to have died is not named: librdkafka (2.16) waits for its return
-    /// as long as a transaction may take, even if it hears of its successor meanwhile.
+    /// The coordinator of `key`. A broker that appears to be down is not returned, because librdkafka (2.16) waits for
+    /// it for up to the transaction timeout, even after learning of its successor.
     pub(crate) fn locate(&self, of: Coordinated, image: &ClusterImage, key: &str) -> Located {
         let asked = match of {
             Coordinated::Group => self.authorize_group(Operation::Describe, key),

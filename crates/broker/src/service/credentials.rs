@@ -1,4 +1,4 @@
-//! Users' SCRAM credentials: who has which, and changing them. Keys are never handed out here.
+//! Lists and changes users' SCRAM credentials. Keys are never returned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,26 +18,26 @@ use super::{Identity, Service, not_allowed};
 use crate::controller_client::ControllerError;
 use crate::peers::kafka_error;
 
-/// Who can log in by SCRAM, at one moment.
+/// A snapshot of the users that have SCRAM credentials.
 #[derive(Clone, Debug)]
 pub(crate) struct ScramUsers(Arc<ClusterImage>);
 
-/// A way in which a user can log in.
+/// The public parameters of one SCRAM credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ScramLogin {
     pub(crate) mechanism: ScramMechanism,
-    /// How often the password was hashed.
+    /// The iteration count of the password hash.
     pub(crate) iterations: u32,
 }
 
 impl ScramUsers {
-    /// Everybody, by name.
+    /// All user names, sorted.
     pub(crate) fn names(&self) -> BTreeSet<&str> {
         let users = self.0.scram_credentials.keys();
         users.map(|(user, _)| user.as_str()).collect()
     }
 
-    /// How this user can log in; nothing where nobody has the name.
+    /// The user's credentials. Empty for an unknown user.
     pub(crate) fn logins(&self, user: &str) -> Vec<ScramLogin> {
         let login = |mechanism| {
             let credential = self.0.scram_credentials.get(&(user.to_owned(), mechanism))?;
@@ -51,7 +51,7 @@ impl ScramUsers {
 }
 
 impl Service {
-    /// Who can log in by SCRAM.
+    /// The users that have SCRAM credentials.
     pub(crate) fn scram_users(&self) -> Result<ScramUsers, ControllerError> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
         Ok(self.all_scram_users(grant))
@@ -61,7 +61,7 @@ impl Service {
         ScramUsers(Arc::clone(self.view().whole(grant)))
     }
 
-    /// Sets and removes credentials; one result for each user.
+    /// Sets and removes credentials. Returns one result per user.
     pub(crate) async fn alter_scram_credentials(
         &self,
         mut request: AlterScramCredentialsRequest,
@@ -92,7 +92,7 @@ impl Service {
         Ok(results)
     }
 
-    /// Lets a user log in with these credentials and no others; with none, not at all.
+    /// Replaces all of a user's credentials. An empty map removes them all.
     pub(crate) async fn replace_scram_credentials(
         &self,
         user: &str,
@@ -125,7 +125,8 @@ impl Service {
         Ok(results.into_iter().next().and_then(|result| result.error))
     }
 
-    /// Whoever may alter the cluster could otherwise become a super user, by giving one a password of its own choice.
+    /// Whether the caller may change `user`'s credentials. Only super users may change a super user's password.
+    /// Otherwise Alter on the cluster would be enough to become a super user.
     fn may_alter(&self, grant: Grant, user: &str) -> bool {
         let Some(authorizer) = &self.broker(grant).config.authorizer else {
             return true;

@@ -1,4 +1,4 @@
-//! What `ottla doctor` asks of a broker.
+//! Broker operations for `ottla doctor`.
 
 use protocol::grpc::v1::{AdvertisedBroker, DescribeListenerResponse, DiagnoseBrokerResponse};
 use tonic::Status;
@@ -10,7 +10,8 @@ use crate::config::HostPort;
 use crate::diagnosis;
 
 impl Service {
-    /// The caller's listener. It needs no right: Metadata and SaslHandshake tell every Kafka client the same.
+    /// Describes the caller's listener. No permission is needed, because Metadata and SaslHandshake give every Kafka
+    /// client this information.
     pub(crate) fn describe_listener(&self) -> Result<DescribeListenerResponse, Status> {
         let mut listeners = self.broker(Grant::FREE).config.listeners.iter();
         let listener = listeners.find(|listener| listener.name == self.listener());
@@ -49,7 +50,7 @@ impl Service {
         listed.map_or(0, |listed| metadata::configs::list_items(listed).len())
     }
 
-    /// This broker's diagnosis; the same for all who may see the whole cluster.
+    /// Diagnoses this broker. The result is identical for all callers that may describe the cluster.
     pub(crate) async fn diagnose(&self, grant: Grant) -> Result<DiagnoseBrokerResponse, Status> {
         diagnosis::diagnose(self.broker(grant)).await
     }

@@ -1,4 +1,4 @@
-//! Reading the records of partitions that this broker leads, or follows where consumers may read from the closest replica.
+//! Fetches records from partitions that this broker leads, or follows if follower fetching is enabled.
 
 use metadata::configs::{TopicCompression, TopicSettings};
 use protocol::{
@@ -12,47 +12,47 @@ use super::access::Grant;
 use super::{Allowed, Service, TopicRef, View};
 use crate::partitions::read::{self, Limits, ReadFrom, Wanted};
 
-/// What a consumer reads of one topic.
+/// The partitions to fetch from one topic.
 #[derive(Debug)]
 pub(crate) struct FetchTopic {
     pub(crate) topic: TopicRef,
     pub(crate) partitions: Vec<FetchPartition>,
 }
 
-/// What a consumer reads of one partition.
+/// The fetch parameters for one partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FetchPartition {
     pub(crate) partition: PartitionIndex,
     pub(crate) from: Offset,
     pub(crate) max_bytes: usize,
-    /// The epoch in which the client takes this broker for the leader (KIP-320).
+    /// The leader epoch that the client believes is current (KIP-320).
     pub(crate) current_leader_epoch: Option<LeaderEpoch>,
     /// The epoch of the last record that the client has.
     pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
 }
 
-/// What holds for all partitions of a request.
+/// Options that apply to all partitions of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FetchOptions<'a> {
     pub(crate) limits: Limits,
     pub(crate) transfer: Transfer,
-    /// Whether the client knows of Zstandard (KIP-110).
+    /// Whether the client supports Zstandard (KIP-110).
     pub(crate) zstd: bool,
-    /// Where the client is (`client.rack`), perhaps nowhere; `None` where it knows of no replica but the leader.
+    /// The client's `client.rack`, which may be empty. `None` if the client does not support follower fetching.
     pub(crate) rack: Option<&'a str>,
 }
 
-/// What a read of one partition brought.
+/// The fetch result for one partition.
 #[derive(Debug)]
 pub(crate) struct Read {
     pub(crate) found: Result<FetchedRecords<Records>, ErrorCode>,
-    /// Where the client had better read.
+    /// The replica that the client should fetch from instead.
     pub(crate) preferred_replica: Option<BrokerId>,
 }
 
 impl Service {
-    /// Reads every partition in turn; waits where there is too little. As many answers, in the same order. Together they
-    /// are no larger than the caller's quota lets it have at once.
+    /// Reads each partition, and waits if too little data is available. Returns one result per partition, in request
+    /// order. The total size is capped at what the caller's quota allows in one response.
     pub(crate) async fn fetch(&self, topics: &[FetchTopic], mut options: FetchOptions<'_>) -> Vec<Read> {
         let broker = self.broker(Grant::FREE);
         let most = broker.quotas.most_fetched(self.caller());
@@ -102,7 +102,7 @@ impl Service {
         wanted
     }
 
-    /// Refuses a topic whose records are all compressed as the client does not know it.
+    /// Rejects a topic that is configured for Zstandard if the client does not support it.
     fn readable<'a>(
         &self,
         view: &View,

@@ -1,4 +1,4 @@
-//! Sizes and rates of topics, by whoever leads their partitions.
+//! Collects topic sizes and rates from partition leaders.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use super::{ForwardingPolicy, Service};
 use crate::context::BrokerContext;
 use crate::figures::TopicStatsByName;
 
-/// How long another broker has to tell its figures.
+/// The timeout for another broker's statistics.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 impl Service {
-    /// Figures of all topics, or of what this broker leads. Whoever shows them asks the view which topics the caller may
-    /// see.
+    /// Statistics for all topics, or only for partitions that this broker leads. The result is unfiltered, so remove
+    /// topics that the client may not describe before returning it.
     pub(crate) async fn figures(&self, reach: ForwardingPolicy) -> Arc<TopicStatsByName> {
         let broker = self.broker(Grant::FREE);
         match reach {
@@ -28,7 +28,7 @@ impl Service {
         }
     }
 
-    /// The cluster's health, as `look` finds it; the same for all who may see the whole cluster.
+    /// The cluster's health, computed by `look`. All callers that may describe the cluster share the result.
     pub(crate) async fn health(
         &self,
         _: Grant,
@@ -87,7 +87,7 @@ async fn ask(broker: &BrokerContext, id: BrokerId) -> Result<ListTopicsResponse,
     let answer = timeout(PATIENCE, asking).await;
     let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("it does not answer")))?;
     let answer = answer.into_inner();
-    // One that knows figures names the topics that it leads, and no others.
+    // A broker that supports statistics returns only the topics that it leads, each with statistics.
     if answer.topics.iter().any(|topic| topic.figures.is_none()) {
         return Err(Status::unimplemented(
             "it is of an earlier release, which has no figures",

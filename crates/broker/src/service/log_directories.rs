@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::Service;
 
-/// Why something lies aside still.
+/// Why a stray log was not removed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NotRemoved {
     #[error("not authorized")]
@@ -32,8 +32,8 @@ impl Service {
         self.broker(grant).replicas.log_directories().await
     }
 
-    /// Moves a replica to another directory; done when the move has begun. For a replica that is not here the wish is
-    /// remembered, and the answer is `REPLICA_NOT_AVAILABLE`.
+    /// Starts moving a replica to another directory. If the replica is not on this broker, the directory is remembered
+    /// as its preferred one, and the result is `REPLICA_NOT_AVAILABLE`.
     pub(crate) async fn move_replica(
         &self,
         topic: &TopicName,
@@ -52,13 +52,13 @@ impl Service {
             .await
     }
 
-    /// What lies aside in the directories.
+    /// The stray logs in all directories.
     pub(crate) fn lying_aside(&self) -> Result<Vec<StrayLog>, ErrorCode> {
         let grant = self.authorize_cluster(Operation::Describe)?;
         Ok(self.broker(grant).logs.aside())
     }
 
-    /// Removes what lies aside under a name, unless it may be needed yet.
+    /// Removes the named stray log, unless it may still be needed.
     pub(crate) async fn remove_aside(&self, name: String) -> Result<StrayLog, NotRemoved> {
         let grant = self.authorize_cluster(Operation::Alter);
         let grant = grant.map_err(|_| NotRemoved::NotAllowed)?;
@@ -73,8 +73,8 @@ impl Service {
     }
 }
 
-/// Why a copy that lies aside may not be removed: the metadata has its partition, and not every replica that it
-/// should have is in sync. What lies here may be all that is left of it.
+/// The reason to keep a stray log, if any. It is kept while its partition exists and is not fully in sync, because it
+/// may be the only remaining copy.
 ///
 /// A copy that was reassigned away only needs the partition to have a leader, which has every committed record. Such a
 /// copy may take up the very space that the partition needs to become fully replicated.

@@ -10,7 +10,7 @@ use super::access::Grant;
 use super::{Service, TopicRef};
 use crate::coordinators::{end_all_here, transactions_served};
 
-/// The end of a transaction in one partition.
+/// A transaction marker for one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct WrittenMarker {
     pub(crate) topic: TopicRef,
@@ -19,19 +19,20 @@ pub(crate) struct WrittenMarker {
 }
 
 impl Service {
-    /// By which time markers are written.
+    /// The timestamp for new markers.
     pub(crate) fn timestamp(&self) -> i64 {
         self.broker(Grant::FREE).clock.stamp_ms()
     }
 
-    /// Ends transactions in partitions that this broker leads, until `deadline`; as many results, in the same order.
+    /// Writes markers to partitions that this broker leads, waiting until `deadline`. Returns one result per marker, in
+    /// order.
     pub(crate) async fn write_markers(
         &self,
         markers: Vec<WrittenMarker>,
         deadline: Instant,
     ) -> Vec<Result<(), ErrorCode>> {
         let image = self.image();
-        // Either right will do, as in Kafka.
+        // As in Kafka, either permission is sufficient.
         let allowed = if self.view().may_with_cluster(Operation::ClusterAction) {
             Ok(Grant::FREE)
         } else {

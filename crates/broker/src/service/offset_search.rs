@@ -1,4 +1,4 @@
-//! Looking for offsets of partitions that this broker leads: the first, the last, by time.
+//! Looks up the earliest offset, the latest offset or an offset by timestamp in partitions that this broker leads.
 
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use replication::{Isolation, PartitionReadError, TimestampedOffset};
@@ -6,16 +6,16 @@ use security::acl::Operation;
 
 use super::{Service, TopicRef};
 
-/// Which offset.
+/// The offset to look up.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum OffsetAt {
-    /// The first record that is kept.
+    /// The log start offset.
     Earliest,
-    /// The end, as far as the isolation lets see.
+    /// The high watermark or last stable offset, depending on the isolation level.
     Latest,
     /// The record with the largest timestamp.
     MaxTimestamp,
-    /// The first record at or after this time, ms since 1970.
+    /// The first record at or after this time, in milliseconds since the Unix epoch.
     Timestamp(i64),
 }
 
@@ -23,7 +23,7 @@ pub(crate) enum OffsetAt {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FoundOffset {
     pub(crate) offset: Offset,
-    /// The record's, where one was looked for by time.
+    /// The record's timestamp, for lookups by time.
     pub(crate) timestamp: Option<i64>,
     pub(crate) epoch: Option<LeaderEpoch>,
 }
@@ -39,7 +39,8 @@ impl From<TimestampedOffset> for FoundOffset {
 }
 
 impl Service {
-    /// `None` where no record fits. `current` is the epoch in which the caller takes this broker for the leader.
+    /// Looks up an offset. Returns `None` if no record matches. `current` is the leader epoch that the caller believes
+    /// is current.
     pub(crate) async fn find_offset(
         &self,
         topic: &TopicRef,

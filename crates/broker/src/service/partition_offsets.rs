@@ -1,4 +1,4 @@
-//! Offsets of partitions (first, last, by time), asked of whoever leads them.
+//! Looks up partition offsets (earliest, latest or by timestamp) at the partitions' leaders.
 
 mod first_record;
 
@@ -20,16 +20,16 @@ use crate::context::BrokerContext;
 use crate::peers::{code_of, kafka_error};
 use first_record::first_record;
 
-/// How long leaders are looked for and asked: nothing here takes longer.
+/// The overall timeout, including retries.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long a leader has for its answer. Less than the above: while one that hangs is asked, another may be
-/// elected.
+/// The timeout for one request to a leader. It is shorter than the overall timeout, because a hung leader may be
+/// replaced in the meantime.
 const ATTEMPT: Duration = Duration::from_secs(3);
-/// Before a leader that has just changed is looked for again.
+/// The delay before retrying after a leader change.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Service {
-    /// Answers each query, by its partition's leader.
+    /// Authorizes each query and runs it at its partition's leader.
     pub(crate) async fn find_offsets(
         &self,
         queries: Vec<OffsetQuery>,
@@ -56,12 +56,12 @@ impl Service {
     }
 }
 
-/// The leaders of partitions, as a broker reaches them.
+/// Sends offset queries to partition leaders.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Leaders<'a>(pub(crate) &'a BrokerContext);
 
 impl Leaders<'_> {
-    /// Answers each query, by its partition's leader.
+    /// Runs each query at its partition's leader, with retries.
     pub(crate) async fn find_offsets(
         self,
         queries: Vec<OffsetQuery>,
@@ -87,7 +87,7 @@ impl Leaders<'_> {
             .collect()
     }
 
-    /// One attempt at everything that is not settled yet.
+    /// Makes one attempt at each query that has no final result yet.
     async fn ask_leaders(
         &self,
         queries: &[OffsetQuery],
@@ -193,7 +193,7 @@ impl Leaders<'_> {
     }
 }
 
-/// The partition and who leads it.
+/// The queried partition and its leader.
 fn leader(
     image: &ClusterImage,
     query: &OffsetQuery,
@@ -225,7 +225,7 @@ fn retriable_if_unknown(answer: OffsetAnswer, query: &OffsetQuery) -> OffsetAnsw
     }
 }
 
-/// Whether another attempt may bring another answer.
+/// Whether the result is a retriable error.
 fn asks_again(answer: &OffsetAnswer) -> bool {
     let code = answer.error.as_ref().map_or(0, |error| error.code);
     [

@@ -1,4 +1,4 @@
-//! Aborting a transaction by hand: one that has a coordinator through it, one that hangs by a marker in its partition.
+//! Aborts a transaction manually, through its coordinator or, if it hangs, by writing a marker to its partition.
 
 use coordinator::transaction::{InitializeProducer, Status, TransactionRequest, TransactionView};
 use futures::StreamExt;
@@ -20,13 +20,14 @@ use crate::coordinators::end_all_here;
 use crate::peers::kafka_error;
 use crate::service::ForwardingPolicy;
 
-/// For how long the markers of an aborted transaction are waited for.
+/// How long to wait for an aborted transaction's markers.
 const MARKED_WITHIN: Duration = Duration::from_secs(30);
 
 type Aborted = Result<(), KafkaError>;
 
 impl EveryTransaction<'_> {
-    /// Answers once the transaction is aborted. With [`ForwardingPolicy::Here`] this broker is the one that can do it, or nobody does.
+    /// Aborts a transaction and waits for completion. With [`ForwardingPolicy::Here`], this fails unless this broker is
+    /// the coordinator or partition leader.
     pub(crate) async fn abort(
         self,
         request: AbortTransactionRequest,
@@ -73,7 +74,7 @@ impl EveryTransaction<'_> {
         }
     }
 
-    /// Takes the client's place, which aborts what it has open, and waits for the markers.
+    /// Fences the producer, which aborts its open transaction, and waits for the markers.
     async fn abort_as_coordinator(self, id: &str, deadline: Instant) -> Aborted {
         let describe = async || {
             let described = self.0.transactions.describe(id).await;
@@ -125,13 +126,13 @@ impl EveryTransaction<'_> {
             fresh_producer_id: self.0.producer_ids.next().await.ok(),
         });
         match self.0.transactions.ask(id.as_str(), initialize).await {
-            // The answer to a client that comes while something is open: it is being aborted.
+            // `CONCURRENT_TRANSACTIONS` means that the open transaction is being aborted.
             Ok(_) | Err(ErrorCode::ConcurrentTransactions) => Ok(()),
             Err(error) => Err(sentence(error, id.as_str())),
         }
     }
 
-    /// Aborts what no coordinator knows of, and nothing else.
+    /// Aborts a transaction only if no coordinator knows it.
     async fn abort_hanging(self, place: TransactionInPartition) -> Aborted {
         let open = self
             .open_everywhere(&FindHangingTransactionsRequest {
@@ -169,7 +170,7 @@ impl EveryTransaction<'_> {
         }
     }
 
-    /// Writes the marker, as the partition's leader, if the transaction is still open.
+    /// Writes the abort marker as the partition leader, if the transaction is still open.
     async fn end_here(self, place: &TransactionInPartition) -> Aborted {
         let image = self.0.images.current();
         let topic = image.topic(&place.topic).ok_or_else(|| {
@@ -202,7 +203,8 @@ impl EveryTransaction<'_> {
         let open = open.ok_or(ErrorCode::InvalidTxnState)?;
         let producers = replica.producers().map_err(RoleError::code)?;
         let known = producers.into_iter().find(|(id, _)| *id == open.producer_id);
-        // No older than whoever ended the producer's last transaction here, and no newer: its coordinator goes on.
+        // Reuse the coordinator epoch of the producer's last marker. A lower epoch would be rejected, and a higher one
+        // would fence the current coordinator.
         let coordinator_epoch = known.and_then(|(_, entry)| entry.coordinator_epoch());
         Ok(EndTransaction {
             producer_id: open.producer_id,
@@ -211,7 +213,7 @@ impl EveryTransaction<'_> {
                 end: TransactionEnd::Abort,
                 coordinator_epoch: coordinator_epoch.unwrap_or(CoordinatorEpoch(0)),
             },
-            // With the epoch of the data: the producer may have gone on to the next one.
+            // V1 uses the records' producer epoch. The producer may already be using the next one.
             version: TransactionVersion::V1,
             timestamp: self.0.clock.stamp_ms(),
         })

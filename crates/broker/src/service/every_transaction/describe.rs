@@ -1,4 +1,4 @@
-//! One transactional id, as its coordinator knows it.
+//! Describes a transactional id by asking its coordinator.
 
 use coordinator::transaction::TransactionView;
 use protocol::grpc::v1::{
@@ -14,7 +14,8 @@ use crate::peers::kafka_error;
 use crate::service::ForwardingPolicy;
 
 impl EveryTransaction<'_> {
-    /// Has the id's coordinator answer; with [`ForwardingPolicy::Here`] this broker is it, or nobody answers.
+    /// Describes the id at its coordinator. With [`ForwardingPolicy::Here`], this fails unless this broker is the
+    /// coordinator.
     pub(crate) async fn describe(
         self,
         transactional_id: &str,
@@ -71,7 +72,7 @@ impl EveryTransaction<'_> {
         }
     }
 
-    /// Who coordinates the id. Nobody has one before there is a topic for them.
+    /// The id's coordinator. No transactional id exists until `__transaction_state` does.
     pub(super) fn coordinator_of_transaction(self, transactional_id: &str) -> Result<BrokerId, KafkaError> {
         let image = self.0.images.current();
         if image.topic(TRANSACTION_STATE).is_none() {

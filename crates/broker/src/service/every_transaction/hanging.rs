@@ -17,26 +17,27 @@ use tonic::Response;
 use super::{ANSWER, Confirmation, EveryTransaction};
 use crate::service::ForwardingPolicy;
 
-/// By so much a transaction may outlast the longest timeout: coordinators look for them now and then, and markers
-/// take their time.
+/// How long a transaction may outlast the maximum timeout. Coordinators check timeouts only periodically, and writing
+/// markers takes time.
 const GRACE: Duration = Duration::from_secs(300);
 
 /// A transaction in a partition: topic, partition, producer id.
 type InPartition = (String, i32, i64);
 
-/// Which transactional ids have a transaction in which partitions.
+/// The transactional id that owns each transaction in a partition.
 type Known = BTreeMap<InPartition, String>;
 
-/// What the leaders have told.
+/// The open transactions that partition leaders reported.
 #[derive(Debug, Default)]
 pub(super) struct Open {
     pub(super) transactions: Vec<HangingTransaction>,
-    /// Who could not be asked.
+    /// The brokers that could not be queried, with the reasons.
     pub(super) unavailable: Vec<String>,
 }
 
 impl EveryTransaction<'_> {
-    /// Transactions that nobody will end. With [`ForwardingPolicy::Here`], what is open where this broker leads, whoever knows of it.
+    /// Finds hanging transactions. With [`ForwardingPolicy::Here`], returns the open transactions in partitions that
+    /// this broker leads, without checking with coordinators.
     pub(crate) async fn find_hanging(
         self,
         request: FindHangingTransactionsRequest,
@@ -63,7 +64,7 @@ impl EveryTransaction<'_> {
         }
     }
 
-    /// Those of partitions that this broker leads; none where coordinators could not be asked.
+    /// The hanging transactions in partitions that this broker leads. Empty if a coordinator is unavailable.
     pub(crate) async fn hanging_here(self) -> Vec<HangingTransaction> {
         let request = FindHangingTransactionsRequest::default();
         let mut open = self.open_here(&request);
@@ -75,7 +76,7 @@ impl EveryTransaction<'_> {
         open
     }
 
-    /// Leaves out those that have a coordinator.
+    /// Removes the transactions that a coordinator knows.
     async fn keep_unknown(self, open: &mut Vec<HangingTransaction>) -> Result<(), Vec<String>> {
         if !open.is_empty() {
             let known = self.known_to_coordinators(open).await?;
@@ -84,12 +85,12 @@ impl EveryTransaction<'_> {
         Ok(())
     }
 
-    /// For how long a transaction has to be open before it is looked at closely, unless a request says otherwise.
+    /// The default minimum age at which an open transaction is checked.
     pub(crate) fn longest_transaction(self) -> Duration {
         self.0.config.transactions.max_timeout + GRACE
     }
 
-    /// What is open in partitions that this broker leads.
+    /// The open transactions in partitions that this broker leads.
     pub(crate) fn open_here(self, request: &FindHangingTransactionsRequest) -> Vec<HangingTransaction> {
         let image = self.0.images.current();
         let longest = self.longest_transaction();
@@ -103,7 +104,7 @@ impl EveryTransaction<'_> {
             if !request.topic.is_empty() && topic.name.as_str() != request.topic {
                 continue;
             }
-            // Only leaders say.
+            // This fails on followers, which are skipped.
             let open = partition.open_transactions().unwrap_or_default();
             let open = open.into_iter().filter(|open| open.open_for >= least);
             found.extend(open.map(|open| HangingTransaction {
@@ -120,7 +121,7 @@ impl EveryTransaction<'_> {
         found
     }
 
-    /// What is open in the partitions of the whole cluster.
+    /// The open transactions in all partitions of the cluster.
     pub(super) async fn open_everywhere(self, request: &FindHangingTransactionsRequest) -> Open {
         let image = self.0.images.current();
         let asked = image
@@ -160,7 +161,8 @@ impl EveryTransaction<'_> {
             .map_err(|status| format!("broker {id}: {}", status.message()))
     }
 
-    /// Which of these transactions have a coordinator; an error where one could not be asked, and may know of any.
+    /// Finds which of these transactions a coordinator knows. Fails if any coordinator is unavailable, because it might
+    /// know any of them.
     pub(super) async fn known_to_coordinators(
         self,
         open: &[HangingTransaction],
@@ -201,7 +203,8 @@ pub(super) fn in_partition(open: &HangingTransaction) -> InPartition {
     (open.topic.clone(), open.partition, open.producer_id)
 }
 
-/// Leaves out those that are not open any more. The same producer's next transaction is another one.
+/// Removes the transactions that are no longer open. The first offset distinguishes a producer's successive
+/// transactions.
 fn keep_open(then: &mut Vec<HangingTransaction>, now: &[HangingTransaction]) {
     let now: BTreeSet<_> = now
         .iter()

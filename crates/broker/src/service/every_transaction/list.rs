@@ -1,4 +1,4 @@
-//! The transactional ids of the whole cluster, asked of all of its brokers.
+//! Lists the cluster's transactional ids by querying every broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ pub(crate) enum Confirmation {
 }
 
 impl Confirmation {
-    /// What the sender of a request needs.
+    /// The confirmation that the request's sender requires.
     pub(crate) fn of_request(reach: ForwardingPolicy, headers: &MetadataMap) -> Self {
         if reach == ForwardingPolicy::Here && !headers.contains_key(HEARTBEATS_SUFFICE) {
             Self::Controller
@@ -55,7 +55,7 @@ impl Confirmation {
 }
 
 impl EveryTransaction<'_> {
-    /// What passes the filters; an error where one of them names what is not there.
+    /// Lists the transactions that match the filters. Fails if a filter names an unknown state.
     pub(crate) async fn list(
         self,
         request: ListTransactionsRequest,
@@ -87,7 +87,7 @@ impl EveryTransaction<'_> {
                     asked_of.len()
                 ));
             }
-            // A lagging image may lack the broker that coordinates by now.
+            // A lagging image may not contain the current coordinator.
             if let Err(error) = self.confirm_coordinators(confirmation).await {
                 all.unavailable
                     .push(format!("broker {}: {error}", self.0.config.node_id));
@@ -172,7 +172,7 @@ impl EveryTransaction<'_> {
     }
 }
 
-/// By name, each once: one may have gone from a broker to another between their answers.
+/// Merges responses, sorted and deduplicated by id. An id appears twice if its coordinator moved between two responses.
 fn merged(answers: Vec<ListTransactionsResponse>) -> ListTransactionsResponse {
     let mut transactions = BTreeMap::new();
     let mut unavailable = Vec::new();
@@ -188,7 +188,7 @@ fn merged(answers: Vec<ListTransactionsResponse>) -> ListTransactionsResponse {
     }
 }
 
-/// Refuses a state that there is not: a name with a slip in it would be answered with no transactions at all.
+/// Builds the filter. Unknown states are rejected, because a typo would otherwise return an empty list.
 fn filter(request: &ListTransactionsRequest) -> Result<ListFilter, Status> {
     let status = |name: &String| {
         let known = TransactionStatus::ALL.into_iter();

@@ -1,5 +1,4 @@
-//! The transactions of the whole cluster, for operators: what coordinators know of them, and those that hang in a
-//! partition because no coordinator will end them.
+//! Cluster-wide transaction administration: lists, describes and aborts transactions, and finds hanging ones.
 
 mod abort;
 mod describe;
@@ -26,19 +25,19 @@ use super::{ForwardingPolicy, Service};
 use crate::context::BrokerContext;
 use crate::peers::kafka_error;
 
-/// How long brokers are asked that do not answer, or that are still reading their transactions.
+/// How long to retry brokers that are unreachable or still loading their transactions.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long one broker has for its answer.
+/// The timeout for one request to a broker.
 const ANSWER: Duration = Duration::from_secs(5);
-/// Before brokers are asked again.
+/// The delay between retries.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The transactions of all brokers, as one of them reaches the others.
+/// Runs transaction operations across all brokers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EveryTransaction<'a>(pub(crate) &'a Arc<BrokerContext>);
 
 impl Service {
-    /// The transactional ids that pass the filters; an error where one of them names what is not there.
+    /// Lists the transactional ids that match the filters. Fails if a filter names an unknown state.
     pub(crate) async fn list_every_transaction(
         &self,
         request: ListTransactionsRequest,
@@ -51,7 +50,7 @@ impl Service {
             .await
     }
 
-    /// One transactional id, from its coordinator.
+    /// Describes a transactional id at its coordinator.
     pub(crate) async fn find_transaction(
         &self,
         id: &str,
@@ -73,7 +72,8 @@ impl Service {
         }
     }
 
-    /// Transactions that nobody will end. With [`ForwardingPolicy::Here`], what is open where this broker leads, whoever knows of it.
+    /// Finds hanging transactions. With [`ForwardingPolicy::Here`], returns the open transactions in partitions that
+    /// this broker leads, without checking with coordinators.
     pub(crate) async fn find_hanging_transactions(
         &self,
         request: FindHangingTransactionsRequest,
@@ -84,7 +84,7 @@ impl Service {
         Ok(found.await)
     }
 
-    /// Answers once the transaction is aborted.
+    /// Aborts a transaction and waits for completion.
     pub(crate) async fn abort_transaction(
         &self,
         request: AbortTransactionRequest,
@@ -111,20 +111,20 @@ fn not_allowed(refused: ErrorCode) -> Status {
     Status::permission_denied(format!("{refused}: not authorized"))
 }
 
-/// Who coordinates what: the leaders of the partitions of `__transaction_state`.
+/// The transaction coordinators: the leader and leader epoch of each `__transaction_state` partition.
 fn coordinators(image: &ClusterImage) -> Vec<(PartitionIndex, Option<BrokerId>, LeaderEpoch)> {
     let topic = image.topic(TRANSACTION_STATE).into_iter();
     let partitions = topic.flat_map(|topic| &topic.partitions);
     partitions
         .map(|(&index, partition)| {
-            // A fenced leader is none.
+            // A fenced broker does not count as a leader.
             let is_live = |id: &BrokerId| image.brokers.get(id).is_some_and(|broker| !broker.fenced);
             (index, partition.leader.filter(is_live), partition.leader_epoch)
         })
         .collect()
 }
 
-/// A code of a coordinator, with a sentence for people.
+/// Adds a readable message to a coordinator's error code.
 fn sentence(error: ErrorCode, transactional_id: &str) -> KafkaError {
     let why = match error {
         ErrorCode::TransactionalIdNotFound => format!("there is no transactional id {transactional_id}"),
@@ -140,7 +140,7 @@ fn sentence(error: ErrorCode, transactional_id: &str) -> KafkaError {
     kafka_error(error, why)
 }
 
-/// Whether a coordinator may be there in a moment.
+/// Whether the error is a retriable coordinator error.
 fn asks_again(error: &KafkaError) -> bool {
     [
         ErrorCode::CoordinatorLoadInProgress,

@@ -18,14 +18,14 @@ use super::search::{Attempts, Coordinator, Search};
 use crate::peers::kafka_error;
 use crate::service::{ForwardingPolicy, Service};
 
-/// How long a coordinator is looked for, and waited for while it loads.
+/// How long to look for a coordinator and wait for it to load.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long a coordinator that was found has for its answer. More than it takes: it asks leaders for offsets
-/// (at most five seconds) and waits for its own record (`offsets.commit.timeout.ms`, five seconds). One that
-/// hangs is given up much earlier, for its silence.
+/// The timeout for one coordinator request. It exceeds the coordinator's own waits: up to five seconds for offsets from
+/// leaders, and `offsets.commit.timeout.ms` (five seconds) for its write. A hung coordinator is detected much earlier,
+/// because its connection goes silent.
 const ANSWER: Duration = Duration::from_secs(30);
 
-/// Answers that may carry an error of the whole call.
+/// A response that can carry a top-level error.
 pub(super) trait GroupAdminResponse: Default + Send {
     fn error(&self) -> Option<&KafkaError>;
     fn failed(error: KafkaError) -> Self;
@@ -52,42 +52,42 @@ group_answers!(
     AdminGroupResult
 );
 
-/// What a call does to its group.
+/// A call's effect on its group, which determines whether it can be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
-    /// Nothing.
+    /// The call is read-only.
     None,
-    /// The same, however often it is done.
+    /// The call is idempotent.
     Repeatable,
-    /// More, each time that it is done.
+    /// The call is not idempotent.
     Once,
 }
 
-/// One call about one group.
+/// An administrative call for one group.
 pub(super) trait GroupCall: Send + Sync {
-    /// What it is answered.
+    /// The response type.
     type Answer: GroupAdminResponse;
-    /// An error that, after an attempt that was not answered, says that this attempt did it.
+    /// An error that counts as success if an earlier attempt had an unknown outcome.
     const DONE_BEFORE: Option<ErrorCode> = None;
 
-    /// The group.
+    /// The group id.
     fn group(&self) -> &str;
 
-    /// What it does.
+    /// The call's effect on the group.
     fn effect(&self) -> Effect;
 
-    /// What the caller must be allowed to do with the group.
+    /// The permission that the caller needs on the group.
     fn right(&self) -> Operation;
 
-    /// Done by this broker as the coordinator. `REQUEST_TIMED_OUT`: it may have been done.
+    /// Runs the call on the local coordinator. `REQUEST_TIMED_OUT` means that the outcome is unknown.
     fn here(&self, service: &Service) -> impl Future<Output = Self::Answer> + Send;
 
-    /// Passed on to the coordinator. An error: it may have been done.
+    /// Forwards the call to the coordinator. An error means that the outcome is unknown.
     fn there(&self, coordinator: PeerAdmin) -> impl Future<Output = Result<Self::Answer, Status>> + Send;
 }
 
 impl Service {
-    /// Has the group's coordinator answer.
+    /// Runs a call at the group's coordinator.
     pub(super) async fn administer<C: GroupCall>(&self, call: C, reach: ForwardingPolicy) -> C::Answer {
         let search = Search {
             reach,
@@ -95,7 +95,7 @@ impl Service {
             pause: PAUSE,
         };
         let group = call.group().to_owned();
-        // Before the question is passed on: the coordinator trusts the broker that asks.
+        // Authorize before forwarding, because the coordinator trusts the forwarding broker.
         if let Err(refused) = self.authorize_group(call.right(), &group) {
             return C::Answer::failed(kafka_error(refused, "not authorized"));
         }
@@ -147,14 +147,14 @@ impl<C: GroupCall> Attempts for GroupAdminAttempts<'_, C> {
     }
 }
 
-/// The error of a call whose outcome is not known, and why it is not.
+/// The error for a call with an unknown outcome, including the reason.
 pub(super) fn may_have_been_done(group: &str, why: &str) -> KafkaError {
     let sentence = format!("{why}: it may have been done; look at group {group} before you ask again");
     kafka_error(ErrorCode::RequestTimedOut, sentence)
 }
 
-/// Why it is not known whether a coordinator wrote what it was to write, going by the code that it answered:
-/// its record may be in the log, and be found by the next coordinator.
+/// The reason why a write's outcome is unknown after this coordinator error, if it is. The record may be in the log,
+/// where the next coordinator will find it.
 pub(super) fn lost_its_group(code: i16) -> Option<&'static str> {
     match ErrorCode::from_code(code)? {
         ErrorCode::NotCoordinator => Some("the group got another coordinator meanwhile"),
@@ -163,12 +163,12 @@ pub(super) fn lost_its_group(code: i16) -> Option<&'static str> {
     }
 }
 
-/// What comes of the attempts at one call.
+/// The retry state of one call.
 #[derive(Debug)]
 struct RetryState {
     effect: Effect,
     done_before: Option<ErrorCode>,
-    /// Of an attempt that may have done it.
+    /// The error of an earlier attempt with an unknown outcome.
     unknown: Option<KafkaError>,
 }
 
@@ -181,8 +181,7 @@ impl RetryState {
         }
     }
 
-    /// What the call is answered after an attempt that brought this; `None`: another attempt is made, as
-    /// long as this was not to be the `last`.
+    /// Returns the final response, or `None` to retry. Never returns `None` for the `last` attempt.
     fn judge<A: GroupAdminResponse>(&mut self, answer: A, last: bool) -> Option<A> {
         let Some(error) = answer.error().filter(|error| error.code != 0) else {
             return Some(answer);
@@ -204,7 +203,7 @@ impl RetryState {
             return None;
         }
         match self.unknown.take() {
-            // What was done is not found any more: by an attempt of this call, or by somebody else.
+            // The target is gone, removed either by an earlier attempt or by another client.
             Some(_) if code.is_some() && code == self.done_before => Some(A::default()),
             Some(unknown) => Some(A::failed(unknown)),
             None => Some(answer),
@@ -285,7 +284,7 @@ mod tests {
                 "{end:?} alone would say that nothing was done"
             );
         }
-        // It is deleted, as was asked.
+        // The group is gone, so the deletion counts as successful.
         let answers = [RequestTimedOut, ErrorCode::GroupIdNotFound];
         assert_eq!(after(Effect::Repeatable, &answers, true), Some(0));
         let mut verdicts = RetryState::new(Effect::Repeatable, None);

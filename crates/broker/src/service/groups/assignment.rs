@@ -1,4 +1,4 @@
-//! What a consumer's assignment says, read from the bytes that the group's leader made.
+//! Parses a consumer assignment, as encoded by the group leader.
 //!
 //! ```text
 //! version i16 | topic count i32 | per topic: name length i16, name, partition count i32, partitions i32…
@@ -9,7 +9,7 @@ use protocol::grpc::v1::AssignedTopic;
 /// The protocol type whose assignments have this form.
 pub(super) const CONSUMER: &str = "consumer";
 
-/// The topics and partitions of an assignment; `None` where the bytes are something else.
+/// Parses an assignment's topics and partitions. Returns `None` if the bytes are malformed.
 pub(super) fn read(bytes: &[u8]) -> Option<Vec<AssignedTopic>> {
     if bytes.is_empty() {
         return Some(Vec::new());
@@ -17,7 +17,7 @@ pub(super) fn read(bytes: &[u8]) -> Option<Vec<AssignedTopic>> {
     let mut rest = bytes;
     let _version: [u8; 2] = take(&mut rest)?;
     let mut topics = Vec::new();
-    // Counts are only believed as far as there are bytes.
+    // The counts are untrusted, so nothing is preallocated.
     for _ in 0..i32::from_be_bytes(take(&mut rest)?) {
         let length = usize::try_from(i16::from_be_bytes(take(&mut rest)?)).ok()?;
         let (name, after) = rest.split_at_checked(length)?;

@@ -1,4 +1,4 @@
-//! A group of the KIP-848 protocol as its coordinator describes it, in the words of `admin.proto`.
+//! Converts the coordinator's description of a KIP-848 group to `admin.proto` messages.
 
 use kafka_protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member as DescribedMember,
@@ -7,12 +7,12 @@ use protocol::grpc::v1::{AssignedTopic, DescribeGroupResponse, GroupMember};
 
 use super::assignment;
 
-/// The type of groups of JoinGroup and SyncGroup.
+/// The type of groups that use JoinGroup and SyncGroup.
 pub(super) const CLASSIC: &str = "classic";
-/// The type of groups of KIP-848.
+/// The type of KIP-848 groups.
 const CONSUMER: &str = "consumer";
 
-/// The group and its members; who asks adds its name, its coordinator and its offsets.
+/// Converts the group and its members. The caller adds the group id, coordinator and offsets.
 pub(super) fn described(group: DescribedGroup) -> DescribeGroupResponse {
     DescribeGroupResponse {
         state: group.group_state.to_string(),
@@ -27,7 +27,7 @@ pub(super) fn described(group: DescribedGroup) -> DescribeGroupResponse {
 }
 
 fn member(found: DescribedMember) -> GroupMember {
-    /// `member_type` of a member of JoinGroup and SyncGroup in such a group.
+    /// The `member_type` of a member that uses the classic protocol.
     const SPEAKS_CLASSIC: i8 = 0;
     let text = |text: Option<kafka_protocol::protocol::StrBytes>| {
         text.map_or_else(String::new, |text| text.to_string())

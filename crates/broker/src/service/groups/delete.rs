@@ -1,4 +1,4 @@
-//! Deletes a group that has no members, with what it committed.
+//! Deletes an empty group and its committed offsets.
 
 use crate::peers::admin::PeerAdmin;
 use kafka_protocol::messages::GroupId as WireGroupId;

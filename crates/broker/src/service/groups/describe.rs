@@ -1,4 +1,4 @@
-//! One group as its coordinator sees it, of whichever protocol, with the ends of the partitions that it reads.
+//! Describes a group of either protocol, with the end offsets of its partitions.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ impl GroupCall for Describe {
     }
 }
 
-/// What is committed for one partition.
+/// The committed offset of one partition.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Committed {
     pub(super) offset: i64,
@@ -79,7 +79,8 @@ impl Service {
         described
     }
 
-    /// The group and its members; the error is Kafka's code. A group answers to its own protocol alone.
+    /// Describes the group and its members, or returns a Kafka error code. Each describe API finds only groups of its
+    /// own protocol, so both are tried.
     pub(super) async fn describe_by_protocol(&self, group: &str) -> Result<DescribeGroupResponse, i16> {
         let id = WireGroupId(StrBytes::from_string(group.to_owned()));
         match self
@@ -111,7 +112,7 @@ impl Service {
         })
     }
 
-    /// Everything that the group has committed; the error is Kafka's code.
+    /// All of the group's committed offsets, or a Kafka error code.
     pub(super) async fn committed_offsets(&self, group: &str) -> Result<CommittedOffsets, i16> {
         let fetch = OffsetFetchRequestGroup::default()
             .with_group_id(WireGroupId(StrBytes::from_string(group.to_owned())))
@@ -146,7 +147,7 @@ impl Service {
         Ok(committed)
     }
 
-    /// What is committed or assigned, each with the end of its partition and what lies between.
+    /// Lists the committed or assigned partitions, each with its end offset and lag.
     async fn with_ends(&self, committed: CommittedOffsets, members: &[GroupMember]) -> Vec<GroupOffset> {
         let mut offsets: BTreeMap<(String, i32), GroupOffset> = committed
             .into_iter()

@@ -1,10 +1,9 @@
-//! What groups have committed, for Kafka clients that ask a broker which does not coordinate the group, or
-//! not yet.
+//! Proxies OffsetFetch requests that reach a broker which is not, or not yet, the group's coordinator.
 //!
-//! Kafka's brokers answer NOT_COORDINATOR, and clients look for the coordinator again. But librdkafka (2.16
-//! and before, its issue 5586) never asks a second time for a partition that it has just been assigned, and
-//! never reads it; aiokafka 0.14 takes the answer for "nothing is committed". So the coordinator is asked
-//! here: the client that lost it finds it with its next heartbeat or commit.
+//! Kafka's brokers return NOT_COORDINATOR, and clients look for the coordinator again. But librdkafka (2.16 and
+//! earlier, its issue 5586) does not retry for a newly assigned partition, and never consumes it. aiokafka 0.14 treats
+//! the error as "nothing is committed". This broker therefore queries the coordinator itself. The client finds the
+//! coordinator on its next heartbeat or commit.
 
 use std::collections::HashSet;
 
@@ -31,21 +30,21 @@ use crate::service::Service;
 use crate::service::access::Grant;
 use coordinator::group::{GroupReply, GroupRequest};
 
-/// The largest answer about one group, in bytes: 32 groups of a request are asked about at a time.
+/// The maximum response size for one group, in bytes. Up to 32 groups of a request are fetched concurrently.
 const ANSWER_BYTES: usize = 4 << 20;
-/// What a partition, or a topic, has on the wire beside its strings, at most: five numbers of eleven bytes.
+/// An upper bound on the encoded size of a partition or topic without its strings: five numbers of eleven bytes each.
 const OVERHEAD_BYTES: usize = 64;
 
-/// What a group has committed, by topic; the error is of the whole group.
+/// A group's committed offsets by topic, or a group-level error.
 type Fetched = Result<Vec<OffsetFetchResponseTopics>, KafkaError>;
 
-/// Whether an answer with this code says no more than that the coordinator is not here, or not ready.
+/// Whether this code only means that the coordinator is elsewhere or not ready.
 pub(super) fn is_about_the_way(code: i16) -> bool {
     ErrorCode::from_code(code).is_some_and(|code| may_find_it(&kafka_error(code, "")))
 }
 
-/// Whether another broker is asked for the group's sake at all: not where a partition is named more than
-/// once, which no client does, and which would have its metadata made as often.
+/// Whether the request may be proxied. It may not if it repeats a partition, which no real client does, because each
+/// repetition would copy the offset's metadata.
 pub(super) fn is_relayed(group: &OffsetFetchRequestGroup) -> bool {
     let mut named = HashSet::new();
     group.topics.iter().flatten().all(|topic| {
@@ -55,9 +54,9 @@ pub(super) fn is_relayed(group: &OffsetFetchRequestGroup) -> bool {
 }
 
 impl Service {
-    /// What the coordinator answers to one group of an OffsetFetch. It is looked for until `deadline`; the
-    /// client is told COORDINATOR_LOAD_IN_PROGRESS then, upon which every client asks again, here. Where
-    /// there is a coordinator that cannot be asked in a client's name, NOT_COORDINATOR sends the client there.
+    /// Fetches one group's offsets from its coordinator, retrying until `deadline`. After that it returns
+    /// COORDINATOR_LOAD_IN_PROGRESS, which every client retries on this broker. If the coordinator is known but cannot
+    /// serve a proxied request, NOT_COORDINATOR sends the client there.
     pub(super) async fn fetch_offsets_elsewhere(
         &self,
         group: OffsetFetchRequestGroup,
@@ -78,7 +77,7 @@ impl Service {
                         Coordinator::There(id) => {
                             let peers = &self.broker(Grant::FREE).peers;
                             let request = to_wire(peers.hello(id), asked, require_stable);
-                            // One that does not count bounds nothing.
+                            // Enforce the limit here too, in case the coordinator does not.
                             let mut peer = match peers.client(id) {
                                 Ok(peer) => peer.max_decoding_message_size(ANSWER_BYTES),
                                 Err(status) => return Ok(Err(unavailable(&status))),
@@ -104,7 +103,8 @@ impl Service {
     }
 }
 
-/// What a client is told. Nothing: the coordinator is known and cannot be asked from here.
+/// Maps the result to the client's response. `Ok(None)` means that the coordinator is known but cannot serve a proxied
+/// request.
 fn told(
     answer: Result<Option<Vec<OffsetFetchResponseTopics>>, KafkaError>,
 ) -> Result<Vec<OffsetFetchResponseTopics>, ErrorCode> {
@@ -119,7 +119,7 @@ fn told(
 }
 
 impl Service {
-    /// Answers another broker as the coordinator that it takes this one for. An error: that is too much.
+    /// Serves an offset fetch proxied by another broker. Fails if the response would be too large.
     pub(crate) async fn fetch_offsets_for_peer(
         &self,
         request: RelayFetchOffsetsRequest,
@@ -149,8 +149,7 @@ impl Service {
     }
 }
 
-/// The coordinator's strings are shared ones, and those of the reply are not: their bytes are counted before
-/// it is built.
+/// Builds the reply after checking its size. The coordinator's strings are shared, but the reply copies them.
 fn to_reply(topics: Vec<OffsetFetchResponseTopics>) -> Result<RelayFetchOffsetsReply, Status> {
     let bytes_of = |topic: &OffsetFetchResponseTopics| {
         let metadata = topic.partitions.iter().map(|partition| {
@@ -272,7 +271,7 @@ mod tests {
         let named = OffsetFetchRequestTopics::default()
             .with_name(topic_name("t".to_owned()))
             .with_partition_indexes(vec![3, 1]);
-        // Everything, nothing, a topic without partitions, and some of one.
+        // All topics, no topics, a topic without partitions, and some partitions of a topic.
         for topics in [
             None,
             Some(vec![]),
@@ -333,7 +332,7 @@ mod tests {
     fn an_answer_that_is_too_large_is_not_built() {
         let metadata = StrBytes::from_string("m".repeat(4096));
         let topics = |partitions: usize| {
-            // As large as numbers are on the wire.
+            // These values have the longest encoding.
             let partition = OffsetFetchResponsePartitions::default()
                 .with_partition_index(i32::MIN)
                 .with_committed_offset(i64::MIN)

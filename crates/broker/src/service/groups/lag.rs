@@ -35,7 +35,7 @@ impl GroupCall for DescribeLag {
         if let Some(known) = history.of(group) {
             return known;
         }
-        // It may have come since the last measurement, or not be there at all.
+        // The group is either newer than the last measurement or does not exist.
         match service.describe_by_protocol(group).await {
             Ok(_) => DescribeGroupLagResponse {
                 group_id: group.to_owned(),
@@ -47,7 +47,7 @@ impl GroupCall for DescribeLag {
 
     async fn there(&self, mut coordinator: PeerAdmin) -> Result<DescribeGroupLagResponse, Status> {
         match coordinator.describe_group_lag(self.0.clone()).await {
-            // It would be asked again and again.
+            // Returning this status would cause pointless retries.
             Err(status) if status.code() == Code::Unimplemented => {
                 let why =
                     "the group's coordinator is of an earlier release, which keeps no history: upgrade it";
@@ -60,14 +60,14 @@ impl GroupCall for DescribeLag {
 }
 
 impl Service {
-    /// One group's lag.
+    /// Describes a group's lag.
     pub(crate) async fn describe_group_lag(
         &self,
         request: DescribeGroupLagRequest,
         reach: ForwardingPolicy,
     ) -> DescribeGroupLagResponse {
         let mut described = self.administer(DescribeLag(request), reach).await;
-        // The coordinator has told this broker everything.
+        // The coordinator's response is unfiltered.
         let view = self.view();
         hide_topics(&mut described, |topic| {
             view.may_with_topic(topic, Operation::Describe)

@@ -1,4 +1,4 @@
-//! The groups of the whole cluster, asked of all of its brokers.
+//! Lists the cluster's groups by querying every broker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,26 +17,26 @@ use super::PAUSE;
 use crate::service::{ForwardingPolicy, Service};
 use coordinator::group::{GROUP_STATES, GroupKind};
 
-/// How long brokers are asked that do not answer, or that are still reading their groups.
+/// How long to retry brokers that are unreachable or still loading their groups.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long one broker has for its answer.
+/// The timeout for one request to a broker.
 const ANSWER: Duration = Duration::from_secs(5);
-/// The longest pause: each is twice the one before.
+/// The maximum retry delay. The delay doubles after each attempt.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// The partitions of the offsets topic that a broker leads, and since when.
+/// The `__consumer_offsets` partitions that a broker leads, with their leader epochs.
 type Led = Vec<(PartitionIndex, LeaderEpoch)>;
 
-/// What the brokers have answered.
+/// The responses received so far.
 #[derive(Default)]
 struct Answers {
-    /// With what the broker led when it was asked.
+    /// Each broker's response, with the partitions that it led when it was queried.
     by_broker: BTreeMap<BrokerId, (Led, ListGroupsResponse)>,
 }
 
 impl Answers {
-    /// Those of `live` that must be asked: they have not answered for all that they lead. Forgets the others
-    /// that are not live: a broker that has died has no groups any more, once others have them.
+    /// Returns the `live` brokers that have no complete response for the partitions they now lead. Drops the responses
+    /// of brokers that are down, because their groups move to other brokers.
     fn missing(&mut self, live: BTreeMap<BrokerId, Led>) -> Vec<(BrokerId, Led)> {
         self.by_broker.retain(|id, (led, answer)| {
             live.get(id).is_some_and(|now| now == led) && answer.unavailable.is_empty()
@@ -49,7 +49,7 @@ impl Answers {
         self.by_broker.insert(id, (led, answer));
     }
 
-    /// Why it is not all.
+    /// The reasons why the list is incomplete.
     fn unavailable(&self) -> impl Iterator<Item = &String> {
         self.by_broker
             .values()
@@ -69,7 +69,7 @@ impl Answers {
 }
 
 impl Service {
-    /// What passes the filters; an error where one of them names what is not there.
+    /// Lists the groups that match the filters. Fails if a filter names an unknown state or type.
     pub(crate) async fn list_groups(
         &self,
         request: ListGroupsRequest,
@@ -95,7 +95,7 @@ impl Service {
             let complete = without.is_none() && answers.unavailable().next().is_none();
             if complete || Instant::now() >= deadline {
                 let mut listed = answers.into_response(without);
-                // Other brokers have told this one everything.
+                // The other brokers' responses are unfiltered.
                 let view = self.view();
                 let all = view.may_with_cluster(Operation::Describe);
                 let visible =
@@ -152,7 +152,7 @@ impl Service {
     }
 }
 
-/// What the live brokers lead of the offsets topic.
+/// The `__consumer_offsets` partitions that each live broker leads.
 fn led(image: &ClusterImage) -> BTreeMap<BrokerId, Led> {
     let mut led: BTreeMap<BrokerId, Led> = image
         .live_brokers()
@@ -168,10 +168,10 @@ fn led(image: &ClusterImage) -> BTreeMap<BrokerId, Led> {
     led
 }
 
-/// Groups that no broker has now.
+/// A message about `__consumer_offsets` partitions that have no leader, if there are any.
 fn without_coordinator(image: &ClusterImage) -> Option<String> {
     let partitions = &image.topic(CONSUMER_OFFSETS)?.partitions;
-    // A fenced leader is none.
+    // A fenced broker does not count as a leader.
     let is_live = |id: BrokerId| image.brokers.get(&id).is_some_and(|broker| !broker.fenced);
     let without = partitions
         .values()
@@ -185,14 +185,14 @@ fn without_coordinator(image: &ClusterImage) -> Option<String> {
     }
 }
 
-/// Refuses filters that nothing can pass: a name with a slip in it would be answered with no groups at all.
+/// Rejects unknown states and types, because a typo would otherwise return an empty list.
 fn check(request: &ListGroupsRequest) -> Result<(), Status> {
     check_names("state", &request.states, &GROUP_STATES)?;
     let types = [GroupKind::Classic.name(), GroupKind::Consumer.name()];
     check_names("type", &request.types, &types)
 }
 
-/// Whether all are `known`, in any case of letters, as the filters themselves take them.
+/// Checks that all names are `known`, ignoring case as the filters do.
 fn check_names(what: &str, names: &[String], known: &[&str]) -> Result<(), Status> {
     let is_known = |name: &str| known.iter().any(|known| known.eq_ignore_ascii_case(name.trim()));
     let Some(name) = names.iter().find(|name| !is_known(name)) else {
@@ -272,7 +272,7 @@ mod tests {
         assert_eq!(ask(&leaderless, &[2]), [2]);
         assert_eq!(ask(&leaderless, &[]), [2]);
         assert!(ask(&leaderless, &[]).is_empty());
-        // Who gets groups has not answered for them.
+        // A broker that takes over groups must be queried again.
         assert_eq!(ask(&image(&[Some(1), Some(2), Some(1)], &[]), &[]), [1]);
         assert_eq!(ask(&image(&[Some(1), Some(1), Some(1)], &[2]), &[1]), [1]);
         let response = answers.into_response(Some("none".to_owned()));

@@ -39,31 +39,31 @@ use super::access::Grant;
 use super::{ForwardingPolicy, Service, View};
 use crate::peers::kafka_error;
 
-/// Before brokers are asked again.
+/// The delay between retries.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What this broker says of the groups that it coordinates.
+/// The groups that this broker coordinates.
 #[derive(Debug, Default)]
 pub(crate) struct GroupsHere {
     pub(crate) groups: Vec<ListedGroup>,
-    /// Why it is not all: some are being loaded, for example.
+    /// The reasons why the list is incomplete, such as a shard that is still loading.
     pub(crate) errors: Vec<ErrorCode>,
 }
 
 impl Service {
-    /// The client as a coordinator knows it.
+    /// The caller in the form that the coordinator expects.
     fn member(&self, api_version: i16) -> Caller {
         let address = self.caller().connection.address.ip();
         Caller {
             client_id: self.caller().client_id.clone(),
-            // Kafka shows addresses as Java prints them, behind the name that was not looked up.
+            // Kafka uses Java's `hostname/address` format, with an empty host name.
             client_host: StrBytes::from_string(format!("/{address}")),
             api_version,
             topics: self.visible_topics(),
         }
     }
 
-    /// What a pattern may stand for that the client subscribes with.
+    /// The topics that the client's subscription pattern may match.
     fn visible_topics(&self) -> VisibleTopics {
         if !self.has_authorizer() {
             return VisibleTopics::All;
@@ -74,9 +74,9 @@ impl Service {
         }))
     }
 
-    /// Has this broker answer as the group's coordinator, if it is that. `api_version` is that of the request's API.
+    /// Authorizes a request and sends it to the local group coordinator. `api_version` is the request's API version.
     pub(crate) async fn ask_group(&self, api_version: i16, asked: GroupRequest) -> GroupReply {
-        // Requests that name no group are refused by whoever would coordinate it.
+        // The coordinator rejects requests without a group id.
         let named = asked.group_id().unwrap_or_default();
         let grant = match self.authorize_group(right_for(&asked), named) {
             Ok(grant) => grant,
@@ -100,7 +100,7 @@ impl Service {
         self.broker(grant).groups.call(caller, asked).await
     }
 
-    /// The groups that this broker coordinates, as far as they pass the filters.
+    /// Lists the groups that this broker coordinates and that match the filters.
     pub(crate) async fn groups_here(&self, api_version: i16, filters: ListGroupsRequest) -> GroupsHere {
         let (member, asked) = (self.member(api_version), GroupRequest::List(filters));
         let mut here = GroupsHere::default();
@@ -109,12 +109,12 @@ impl Service {
         let all = view.may_with_cluster(Operation::Describe);
         for reply in groups.call_all(&member, &asked).await {
             match reply {
-                // Those that the caller may not see are left out, as in Kafka.
+                // As in Kafka, omit the groups that the caller may not describe.
                 GroupReply::List(Ok(some)) => here.groups.extend(
                     some.into_iter()
                         .filter(|group| all || view.may_with_group(&group.group_id, Operation::Describe)),
                 ),
-                // Its groups are another broker's by now.
+                // The shard has moved to another broker.
                 GroupReply::List(Err(ErrorCode::NotCoordinator)) => {}
                 GroupReply::List(Err(error)) => here.errors.push(error),
                 other => here.errors.push(mismatch(&other)),
@@ -123,14 +123,14 @@ impl Service {
         here
     }
 
-    /// One group as its coordinator sees it, with the ends of the partitions that it reads.
+    /// Describes a group, with the end offsets of its partitions.
     pub(crate) async fn describe_group(
         &self,
         request: DescribeGroupRequest,
         reach: ForwardingPolicy,
     ) -> DescribeGroupResponse {
         let mut described = self.administer(Describe(request), reach).await;
-        // The coordinator has told this broker everything.
+        // The coordinator's response is unfiltered.
         let view = self.view();
         let visible = |topic: &str| view.may_with_topic(topic, Operation::Describe);
         described.offsets.retain(|offset| visible(&offset.topic));
@@ -148,7 +148,7 @@ impl Service {
         described
     }
 
-    /// Sets what a group has committed, or says what it would set.
+    /// Resets a group's committed offsets, or previews the reset.
     pub(crate) async fn reset_group_offsets(
         &self,
         mut request: ResetGroupOffsetsRequest,
@@ -159,8 +159,8 @@ impl Service {
             ..ResetGroupOffsetsResponse::default()
         };
         let view = self.view();
-        // Without topics the request means all that the group has committed for, which only the coordinator knows. They are
-        // named here, so that it resets no other partitions than those that were authorized.
+        // A request without topics covers all committed partitions, which only the coordinator knows. List them
+        // explicitly, so that the coordinator resets only partitions that were authorized.
         if self.has_authorizer() && request.topics.is_empty() && reach == ForwardingPolicy::Cluster {
             let preview = ResetGroupOffsetsRequest {
                 execute: false,
@@ -232,7 +232,7 @@ fn may_commit<'a>(view: &View, mut topics: impl Iterator<Item = &'a str>) -> Res
     })
 }
 
-/// What the caller must be allowed to do with the group.
+/// The permission that a request needs on its group.
 fn right_for(asked: &GroupRequest) -> Operation {
     match asked {
         GroupRequest::Join { .. }
@@ -250,13 +250,13 @@ fn right_for(asked: &GroupRequest) -> Operation {
     }
 }
 
-/// The error for an answer that belongs to another request: a bug, which is told and not hidden.
+/// Logs a coordinator reply of the wrong type, which is a bug, and returns the error for the client.
 pub(crate) fn mismatch(reply: &GroupReply) -> ErrorCode {
     tracing::error!(?reply, "the group coordinator answered another request");
     ErrorCode::UnknownServerError
 }
 
-/// A code from Kafka's wire, with a sentence for people.
+/// Adds a readable message to a Kafka error code. Returns `None` for success.
 fn group_error(code: i16, group: &str) -> Option<KafkaError> {
     if code == 0 {
         return None;

@@ -1,5 +1,5 @@
-//! What groups commit. Nothing is committed for, or deleted from, a partition that is not there: those are refused here,
-//! each by itself, and the coordinator decides about the rest.
+//! Commits, fetches and deletes group offsets. Commits and deletions for unknown partitions are rejected here, per
+//! partition. The coordinator handles the rest.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ use crate::service::access::Grant;
 use crate::service::{Service, View};
 
 impl Service {
-    /// Keeps how far a group has read. The answer has every topic and partition in the order of the request.
+    /// Commits offsets. The response lists every topic and partition in request order.
     pub(crate) async fn commit_offsets(
         &self,
         api_version: i16,
@@ -81,7 +81,7 @@ impl Service {
         }
     }
 
-    /// Forgets what a group has committed for partitions that it is not subscribed to.
+    /// Deletes a group's committed offsets for partitions that it is not subscribed to.
     pub(crate) async fn delete_offsets(
         &self,
         api_version: i16,
@@ -94,7 +94,7 @@ impl Service {
             partitions.map(|partition| (topic.name.as_str(), partition.partition_index))
         });
         let confirmed = self.catch_up_with(of_group, named.collect()).await.check_all();
-        // Clients retry this request only after an error of the whole group.
+        // Clients retry this request only after a group-level error.
         if let Err(error) = of_group.and_then(|_| confirmed.map_err(|_| ErrorCode::CoordinatorLoadInProgress))
         {
             return OffsetDeleteResponse::default().with_error_code(error.code());
@@ -122,7 +122,7 @@ impl Service {
             GroupReply::DeleteOffsets(response) => response,
             other => OffsetDeleteResponse::default().with_error_code(mismatch(&other).code()),
         };
-        // An error of the whole group stands alone.
+        // A response with a group-level error lists no partitions.
         if response.error_code == 0 {
             for topic in &mut response.topics {
                 let refused = refused.remove(&topic.name).unwrap_or_default();
@@ -138,8 +138,8 @@ impl Service {
         response
     }
 
-    /// What the group has committed; where this broker does not coordinate it, another one is asked until
-    /// `relay_until`, if there is such a time.
+    /// Fetches a group's committed offsets. If this broker is not the coordinator and `relay_until` is set, the request
+    /// is proxied, with retries until that time.
     pub(crate) async fn fetch_offsets(
         &self,
         api_version: i16,
@@ -152,7 +152,7 @@ impl Service {
         let mut fetched = self
             .fetch_whole_offsets(api_version, group, require_stable, relay_until)
             .await;
-        // Where a group was asked for all that it has, what the caller may not see is left out.
+        // A request for all offsets omits the topics that the caller may not describe.
         fetched
             .topics
             .retain(|topic| view.may_with_topic(&topic.name, Operation::Describe));
@@ -179,7 +179,7 @@ impl Service {
                 .with_group_id(group.group_id.clone())
                 .with_error_code(mismatch(&other).code()),
         };
-        // Where there are no groups yet there is nobody to ask.
+        // There is no coordinator to proxy to until the offsets topic exists.
         if !is_about_the_way(fetched.error_code) || !self.broker(Grant::FREE).groups.has_topic() {
             return fetched;
         }
@@ -191,7 +191,7 @@ impl Service {
     }
 }
 
-/// Whether there is such a partition, and the caller may do `operation` with its topic.
+/// Checks that the partition exists and that the caller may perform `operation` on its topic.
 pub(in crate::service) fn exists(
     view: &View,
     topic: &str,
@@ -206,7 +206,7 @@ pub(in crate::service) fn exists(
     }
 }
 
-/// Takes topics out of a question that the caller may not see, with the answer to them.
+/// Removes the topics that the caller may not describe from the request, and returns their error responses.
 fn hide_named(view: &View, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFetchResponseTopics> {
     let mut hidden = Vec::new();
     if let Some(topics) = &mut group.topics {
@@ -229,7 +229,7 @@ fn hide_named(view: &View, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFet
     hidden
 }
 
-/// Enters what the coordinator decided into the answer.
+/// Copies the coordinator's error codes into the response.
 fn fill_in(
     mut response: Vec<OffsetCommitResponseTopic>,
     decided: OffsetCommitResponse,

@@ -28,17 +28,17 @@ use crate::service::Service;
 use crate::service::access::Grant;
 use coordinator::group::{GroupReply, GroupRequest};
 
-/// The version of OffsetCommit and OffsetFetch in which the coordinator is asked.
+/// The OffsetCommit and OffsetFetch version used for coordinator requests.
 pub(super) const OFFSETS_API: i16 = 9;
-/// What Kafka's strings hold at most, in bytes.
+/// The maximum length of a Kafka protocol string, in bytes.
 const LONGEST_STRING: usize = i16::MAX as usize;
-/// Offsets of one call at most.
+/// The maximum number of offsets in one call.
 const MOST_OFFSETS: usize = 10_000;
-/// A group's name is quoted to so many characters, for every offset.
+/// The maximum number of characters of a group id in an error message, which is repeated for every offset.
 const QUOTED_CHARS: usize = 100;
 
 impl Service {
-    /// Commits at the group's coordinator; the error is of the whole call.
+    /// Commits offsets at the group's coordinator. An error applies to the whole call.
     pub(crate) async fn commit(
         &self,
         mut request: CommitRequest,
@@ -127,7 +127,7 @@ impl Service {
         }
     }
 
-    /// Looks up at the group's coordinator; the error is of the whole call.
+    /// Fetches committed offsets from the group's coordinator. An error applies to the whole call.
     pub(crate) async fn committed(
         &self,
         request: CommittedRequest,
@@ -166,7 +166,7 @@ impl Service {
             |answer: &Result<CommittedResponse, KafkaError>| answer.as_ref().is_err_and(may_find_it);
         let answer = self.ask_repeatedly(&request.group_id, deadline, ask, asks_again);
         let mut answer = answer.await?;
-        // Who asks for all that a group has is told what it may see.
+        // A request for all offsets omits the topics that the caller may not describe.
         answer
             .offsets
             .retain(|offset| view.may_with_topic(&offset.topic, Operation::Describe));
@@ -178,7 +178,7 @@ fn not_allowed(refused: ErrorCode) -> KafkaError {
     kafka_error(refused, "not authorized")
 }
 
-/// What another broker replied.
+/// Converts another broker's reply to a result.
 fn answer_of<T: Default>(error: Option<KafkaError>, response: Option<T>) -> Result<T, KafkaError> {
     match error {
         Some(error) => Err(error),
@@ -186,14 +186,14 @@ fn answer_of<T: Default>(error: Option<KafkaError>, response: Option<T>) -> Resu
     }
 }
 
-/// Whether the call has reached nobody who would have done anything.
+/// Whether the call certainly had no effect, because the connection failed or the peer does not implement it.
 fn was_not_taken(status: &Status) -> bool {
     let mut causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
     status.code() == Code::Unimplemented || causes.any(<dyn std::error::Error>::is::<ConnectError>)
 }
 
-/// Whether it is not known after this attempt at a commit what was done: nothing came back, or the coordinator
-/// could not confirm a record that may be in its log.
+/// Whether a commit attempt has an unknown outcome: no response arrived, or the coordinator could not confirm a record
+/// that may be in its log.
 fn leaves_doubt(attempt: &Result<Result<CommitResponse, KafkaError>, Status>) -> bool {
     let unconfirmed = |error: &KafkaError| {
         matches!(
@@ -207,16 +207,16 @@ fn leaves_doubt(attempt: &Result<Result<CommitResponse, KafkaError>, Status>) ->
             let mut errors = response.offsets.iter().filter_map(|result| result.error.as_ref());
             errors.any(unconfirmed)
         }
-        // It was refused before anything was written.
+        // The commit was rejected before anything was written.
         Ok(Err(_)) => false,
     }
 }
 
-/// What a commit is answered of which an attempt may have succeeded: errors of a later one that would say that
-/// nothing was done say no more than that it is not known.
+/// Adjusts the result of a commit after an attempt with an unknown outcome. Later errors that imply that nothing was
+/// written become `REQUEST_TIMED_OUT`.
 fn doubted(answer: Result<CommitResponse, KafkaError>) -> Result<CommitResponse, KafkaError> {
     let told = |error: KafkaError| {
-        // Members may have come since then.
+        // Members may have joined since the earlier attempt.
         if !may_find_it(&error) && code_of(&error) != ErrorCode::UnknownMemberId {
             return error;
         }
@@ -231,19 +231,20 @@ fn doubted(answer: Result<CommitResponse, KafkaError>) -> Result<CommitResponse,
 }
 
 impl Service {
-    /// Commits as the coordinator.
+    /// Commits offsets on the local coordinator.
     pub(crate) async fn commit_here(&self, request: &CommitRequest) -> Result<CommitResponse, KafkaError> {
         check_commit(request)?;
         let named = request.offsets.iter();
         let named = named.map(|offset| (offset.topic.as_str(), offset.partition));
         let unconfirmed = self.catch_up_with(Ok(Grant::FREE), named.collect()).await;
         let image = self.image();
-        // The same code for an offset would say that the group was lost over it.
+        // Fail the whole call here. A per-offset `NOT_COORDINATOR` would mean that the coordinator moved during the
+        // write.
         if coordinator_of(&image, &request.group_id) != Some(self.broker_id()) {
             let why = format!("broker {} does not coordinate the group", self.broker_id());
             return Err(kafka_error(ErrorCode::NotCoordinator, why));
         }
-        // As on the Kafka port, what is not there is sorted out before the coordinator is asked.
+        // As in the Kafka API, reject unknown partitions before calling the coordinator.
         let refused: Vec<Option<KafkaError>> = request
             .offsets
             .iter()
@@ -302,13 +303,13 @@ impl Service {
         })
     }
 
-    /// Looks up as the coordinator.
+    /// Fetches committed offsets from the local coordinator.
     pub(crate) async fn committed_here(
         &self,
         request: &CommittedRequest,
     ) -> Result<CommittedResponse, KafkaError> {
         check_committed(request)?;
-        // Whole topics are picked from everything that there is.
+        // To return whole topics, fetch all offsets and filter them.
         let everything =
             request.topics.is_empty() || request.topics.iter().any(|topic| topic.partitions.is_empty());
         let named = request.topics.iter().map(|topic| {
@@ -330,7 +331,7 @@ impl Service {
         if let Some(error) = error_of(fetched.error_code, &request.group_id) {
             return Err(error);
         }
-        // By topic: nothing named means all of it.
+        // The requested partitions by topic. An empty set means all partitions.
         let mut wanted: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
         for topic in &request.topics {
             wanted.entry(&topic.topic).or_default().extend(&topic.partitions);
@@ -359,7 +360,7 @@ impl Service {
             }
         }
         if everything {
-            // What was named beside whole topics is answered for as well.
+            // Explicitly requested partitions appear in the response even without a committed offset.
             let found: BTreeSet<(&str, i32)> = offsets
                 .iter()
                 .map(|offset| (offset.topic.as_str(), offset.partition))
@@ -381,7 +382,7 @@ impl Service {
     }
 }
 
-/// Refuses what would cost more than it says, before anybody works on it.
+/// Validates a commit up front, so that a small request cannot cause a large amount of work.
 fn check_commit(request: &CommitRequest) -> Result<(), KafkaError> {
     check_group(&request.group_id)?;
     check_count(request.offsets.len())?;
@@ -391,7 +392,7 @@ fn check_commit(request: &CommitRequest) -> Result<(), KafkaError> {
         .try_for_each(|offset| check_topic(&offset.topic))
 }
 
-/// As [`check_commit`]; every topic counts, and every partition of it.
+/// Like [`check_commit`]. Each partition counts towards the limit, and a topic without partitions counts as one.
 fn check_committed(request: &CommittedRequest) -> Result<(), KafkaError> {
     check_group(&request.group_id)?;
     let named = request.topics.iter().map(|topic| topic.partitions.len().max(1));
@@ -410,7 +411,7 @@ fn check_count(offsets: usize) -> Result<(), KafkaError> {
     Err(kafka_error(ErrorCode::InvalidRequest, why))
 }
 
-/// A name that is answered for each of its partitions has a bound.
+/// Validates a topic name. This bounds its length, which matters because the response repeats it for each partition.
 fn check_topic(name: &str) -> Result<(), KafkaError> {
     match TopicName::new(name) {
         Ok(_) => Ok(()),
@@ -432,7 +433,7 @@ pub(super) fn wire_group(group: &str) -> WireGroupId {
     WireGroupId(StrBytes::from_string(group.to_owned()))
 }
 
-/// Why an offset is refused before the coordinator sees it.
+/// The error for an offset that is rejected before it reaches the coordinator.
 fn refusal_of(image: &ClusterImage, offset: &OffsetToCommit) -> Option<KafkaError> {
     let there = image
         .topic(&offset.topic)
@@ -453,7 +454,7 @@ fn refusal_of(image: &ClusterImage, offset: &OffsetToCommit) -> Option<KafkaErro
     })
 }
 
-/// A code from the coordinator, with a sentence for people.
+/// Adds a readable message to a coordinator's error code. Returns `None` for success.
 pub(super) fn error_of(code: i16, group: &str) -> Option<KafkaError> {
     if code == 0 {
         return None;
@@ -565,7 +566,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_commit_that_reached_nobody_was_not_done() {
-        // Its port is taken, and nobody listens there.
+        // The port is bound but not listening.
         let silent = tokio::net::TcpSocket::new_v4().expect("a socket");
         silent
             .bind("127.0.0.1:0".parse().expect("an address"))
@@ -578,7 +579,7 @@ mod tests {
         assert!(!lasts(&status), "{status:?}");
         assert!(!leaves_doubt(&Err(status)));
         assert!(!leaves_doubt(&Err(Status::unimplemented("an older broker"))));
-        // What was too large may have been the answer.
+        // The oversized message may have been the response.
         assert!(leaves_doubt(&Err(Status::out_of_range("too large"))));
     }
 

@@ -13,17 +13,18 @@ use super::search::{Attempts, Coordinator, Search};
 use crate::peers::{code_of, kafka_error, lasts};
 use crate::service::{ForwardingPolicy, Service};
 
-/// Before a coordinator is looked for again.
+/// The delay between retries.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Brokers to which a call is sent whose connection breaks over it: it may be the call that ends them.
+/// The maximum number of brokers on which one call may fail with a transport error. The call itself may be crashing
+/// them.
 const MOST_BROKEN: usize = 2;
 
-/// What a coordinator answers; the status is of a call that did not reach it.
+/// A pending coordinator response. The outer `Status` is a failure of the gRPC call itself.
 pub(super) type Answering<'a, T> = BoxFuture<'a, Result<Result<T, KafkaError>, Status>>;
 
 impl Service {
-    /// Has `ask` ask the group's coordinator, wherever it is: again and again, until `deadline`, while `asks_again` says
-    /// of the answer that another attempt may find the coordinator.
+    /// Calls the group's coordinator through `ask`, and retries until `deadline` while `asks_again` considers the
+    /// result retriable.
     pub(super) async fn ask_repeatedly<'a, T: Send>(
         &self,
         group: &str,
@@ -52,7 +53,7 @@ struct Repeated<'a, T> {
     ask: Box<dyn Fn(Coordinator) -> Answering<'a, T> + Send + 'a>,
     asks_again: fn(&Result<T, KafkaError>) -> bool,
     broken: BTreeSet<BrokerId>,
-    /// The same call would fail in the same way once more.
+    /// Whether the failure is permanent, so that a retry would be pointless.
     is_over: bool,
 }
 
@@ -87,7 +88,7 @@ impl<T: Send> Attempts for Repeated<'_, T> {
     }
 }
 
-/// Whether another attempt may find the coordinator. No call of these does harm when it is made twice.
+/// Whether a retry may find the coordinator. All calls in this module are idempotent.
 pub(super) fn may_find_it(error: &KafkaError) -> bool {
     matches!(
         code_of(error),

@@ -25,7 +25,7 @@ use super::group_error;
 use crate::peers::kafka_error;
 use crate::service::{ForwardingPolicy, Grant, Service};
 
-/// Sets what a group has committed, or says what it would set.
+/// Resets a group's committed offsets, or previews the reset.
 pub(super) struct Reset(pub(super) ResetGroupOffsetsRequest);
 
 impl GroupCall for Reset {
@@ -42,7 +42,7 @@ impl GroupCall for Reset {
     fn effect(&self) -> Effect {
         match (self.0.execute, self.0.to) {
             (false, _) | (_, None) => Effect::None,
-            // From where the first attempt has shifted it to.
+            // A retry would shift the already shifted offset.
             (true, Some(To::ShiftBy(_))) => Effect::Once,
             (true, Some(_)) => Effect::Repeatable,
         }
@@ -59,10 +59,10 @@ impl GroupCall for Reset {
     }
 }
 
-/// The codes that a commit was answered, by topic and partition.
+/// A commit's error codes, by topic and partition.
 type Codes = BTreeMap<(String, i32), i16>;
 
-/// Where a partition begins and ends, and what lies at the time that was asked for.
+/// A partition's start and end offsets, and the offset at the requested time.
 struct Bounds {
     earliest: OffsetAnswer,
     latest: OffsetAnswer,
@@ -118,8 +118,8 @@ impl Service {
         ResetGroupOffsetsResponse { error: None, offsets }
     }
 
-    /// A group that has members would not notice, and commit over it. One that is not there can be given
-    /// offsets of topics that are named.
+    /// Checks that the group is empty, because members would overwrite the reset with their next commit. The group need
+    /// not exist if the request names topics.
     async fn check_resettable(&self, group: &str, must_exist: bool) -> Result<(), i16> {
         let unknown = ErrorCode::GroupIdNotFound.code();
         match self.describe_by_protocol(group).await {
@@ -130,7 +130,7 @@ impl Service {
         }
     }
 
-    /// The partitions that the request means.
+    /// The partitions that the request selects.
     fn selected(
         &self,
         request: &ResetGroupOffsetsRequest,
@@ -145,7 +145,7 @@ impl Service {
             if topic.partitions.is_empty() {
                 let known = view.topic_named(&topic.topic, Operation::Read);
                 let count = known.map_or(0, |known| known.partitions.len()) as i32;
-                // A topic that is not there is answered for, by its first partition.
+                // An unknown topic is reported as an error for partition 0.
                 selected.extend((0..count.max(1)).map(|partition| (topic.topic.clone(), partition)));
             } else {
                 let named = topic.partitions.iter();
@@ -201,7 +201,7 @@ impl Service {
             .collect()
     }
 
-    /// Commits what was found. An error is of all of it.
+    /// Commits the new offsets. An error applies to all of them.
     async fn commit_reset(&self, group: &str, offsets: &mut [ResetOffset]) -> Result<(), KafkaError> {
         let mut topics: BTreeMap<String, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
         for offset in offsets.iter() {
@@ -222,7 +222,7 @@ impl Service {
                 .with_name(WireTopicName(StrBytes::from_string(topic)))
                 .with_partitions(partitions)
         });
-        // As a consumer without a group's membership: only accepted where the group has no members.
+        // Commit as a non-member, which the coordinator accepts only for an empty group.
         let commit = OffsetCommitRequest::default()
             .with_group_id(WireGroupId(StrBytes::from_string(group.to_owned())))
             .with_generation_id_or_member_epoch(-1)
@@ -238,14 +238,14 @@ impl Service {
     }
 }
 
-/// Says of each offset that was to be committed what came of it. An error is of all of them.
+/// Records the commit result of each offset. A returned error applies to all of them.
 fn committed_as(group: &str, offsets: &mut [ResetOffset], codes: &Codes) -> Result<(), KafkaError> {
     if let Some(why) = codes.values().copied().find_map(lost_its_group) {
         return Err(may_have_been_done(group, why));
     }
     let stranger = ErrorCode::UnknownMemberId.code();
     if codes.values().any(|&code| code == stranger) {
-        // A member came since it was found to be empty.
+        // A member joined after the group was found to be empty.
         let error = group_error(ErrorCode::NonEmptyGroup.code(), group);
         return Err(error.unwrap_or_default());
     }
@@ -262,7 +262,7 @@ fn committed_as(group: &str, offsets: &mut [ResetOffset], codes: &Codes) -> Resu
     Ok(())
 }
 
-/// The offset to commit: always one that is there, or the end.
+/// The offset to commit, clamped to the partition's start and end offsets.
 fn target(to: To, before: Option<i64>, bounds: &Bounds) -> Result<i64, KafkaError> {
     let known = |answer: &OffsetAnswer| match (&answer.error, answer.offset) {
         (Some(error), _) if error.code != 0 => Err(error.clone()),

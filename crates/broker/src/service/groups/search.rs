@@ -10,41 +10,40 @@ use crate::peers::kafka_error;
 use crate::service::access::Grant;
 use crate::service::{ForwardingPolicy, Service};
 
-/// Where a group is coordinated.
+/// The location of a group's coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Coordinator {
     Here,
     There(BrokerId),
 }
 
-/// How a coordinator is looked for.
+/// The forwarding and retry settings for a coordinator call.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Search {
     pub(super) reach: ForwardingPolicy,
-    /// No attempt begins later.
+    /// The deadline for starting an attempt.
     pub(super) until: Instant,
-    /// Between two attempts.
+    /// The delay between attempts.
     pub(super) pause: Duration,
 }
 
-/// The attempts at one call.
+/// A coordinator call and its retry policy.
 pub(super) trait Attempts {
-    /// What an attempt brings.
+    /// The result of an attempt.
     type Answer;
 
-    /// Asks the coordinator.
+    /// Makes one attempt.
     fn ask(&mut self, coordinator: Coordinator) -> impl Future<Output = Self::Answer> + Send;
 
-    /// What comes of an attempt that found no coordinator.
+    /// The result of an attempt that found no coordinator.
     fn not_found(error: KafkaError) -> Self::Answer;
 
-    /// What the call is answered after an attempt that brought this; `None`: another attempt is made, as long as this
-    /// was not to be the `last`.
+    /// Returns the final result, or `None` to retry. Must not return `None` for the `last` attempt.
     fn judge(&mut self, answer: Self::Answer, last: bool) -> Option<Self::Answer>;
 }
 
 impl Service {
-    /// Has the group's coordinator answer.
+    /// Calls the group's coordinator, with retries.
     pub(super) async fn at_coordinator<A: Attempts>(
         &self,
         group: &str,
