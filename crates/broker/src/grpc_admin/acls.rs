@@ -1,4 +1,4 @@
-//! ACLs over gRPC, in words.
+//! ACL administration over gRPC. The messages use names instead of Kafka's numeric codes.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -20,7 +20,7 @@ use super::{patience, refused, status};
 use crate::controller_client::ControllerError;
 use crate::service::Service;
 
-/// Every ACL that the request's filter means.
+/// Lists the ACLs that match the request's filter.
 pub(super) fn list(service: &Service, request: ListAclsRequest) -> Result<ListAclsResponse, Status> {
     let filter = filter(request.filter.unwrap_or_default())?;
     let acls = match service.acls() {
@@ -39,7 +39,7 @@ pub(super) fn list(service: &Service, request: ListAclsRequest) -> Result<ListAc
     })
 }
 
-/// Adds ACLs, each by itself.
+/// Adds ACLs. Each one succeeds or fails independently.
 pub(super) async fn add(service: &Service, request: AddAclsRequest) -> Result<AddAclsResponse, Status> {
     let acls = request.acls.into_iter().map(binding);
     let acls = acls.map(|acl| acl.map(|acl| acl_to_wire(&acl)));
@@ -56,7 +56,7 @@ pub(super) async fn add(service: &Service, request: AddAclsRequest) -> Result<Ad
     Ok(AddAclsResponse { error, results })
 }
 
-/// Removes every ACL that the request's filter means.
+/// Removes the ACLs that match the request's filter.
 pub(super) async fn remove(
     service: &Service,
     request: RemoveAclsRequest,
@@ -85,7 +85,7 @@ pub(super) async fn remove(
     })
 }
 
-/// Whether somebody may do something, and why.
+/// Explains whether a principal may perform an operation, and why.
 pub(super) fn explain(
     service: &Service,
     request: &ExplainAccessRequest,
@@ -117,7 +117,7 @@ pub(super) fn explain(
     }
 }
 
-/// What is answered as an error of the request; what brought no answer is a status.
+/// Maps `SECURITY_DISABLED` to an error in the response body, and any other error to a gRPC status.
 fn told(error: &ControllerError) -> Result<KafkaError, Status> {
     match error.code() {
         code @ ErrorCode::SecurityDisabled => Ok(refused(code, error.to_string())),
@@ -185,7 +185,7 @@ fn address(text: &str) -> Result<IpAddr, Status> {
         .map_err(|_| Status::invalid_argument(format!("{text:?} is no address")))
 }
 
-/// Readers of words, with a refusal that names all that there are.
+/// Defines parsers for enum names. Their errors list the valid names.
 macro_rules! words {
     ($($name:ident: $word:ty, $what:literal;)*) => {
         $(fn $name(text: &str) -> Result<$word, Status> {

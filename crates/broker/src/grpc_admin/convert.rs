@@ -8,7 +8,7 @@ use protocol::{
     },
 };
 
-/// A topic to create. Absent counts are the cluster's defaults.
+/// Converts a topic to create. Missing counts become -1, which selects the cluster's defaults.
 pub(super) fn new_topic(topic: AdminNewTopic) -> NewTopic {
     let mut assignments: Vec<ReplicaAssignment> = topic
         .assignments
@@ -35,7 +35,7 @@ pub(super) fn new_topic(topic: AdminNewTopic) -> NewTopic {
     }
 }
 
-/// What became of a topic to create.
+/// Converts the result of a topic creation.
 pub(super) fn created_topic(topic: CreatedTopic) -> AdminTopicResult {
     AdminTopicResult {
         name: topic.name,
@@ -46,7 +46,7 @@ pub(super) fn created_topic(topic: CreatedTopic) -> AdminTopicResult {
     }
 }
 
-/// What became of a topic to delete.
+/// Converts the result of a topic deletion.
 pub(super) fn deleted_topic(topic: DeletedTopic) -> AdminTopicResult {
     AdminTopicResult {
         name: topic.name,
@@ -57,7 +57,7 @@ pub(super) fn deleted_topic(topic: DeletedTopic) -> AdminTopicResult {
     }
 }
 
-/// Kafka's words for where a value comes from.
+/// Kafka's name for a configuration source.
 pub(super) fn config_source(source: ConfigSource) -> &'static str {
     match source {
         ConfigSource::Topic => "DYNAMIC_TOPIC_CONFIG",
@@ -69,7 +69,7 @@ pub(super) fn config_source(source: ConfigSource) -> &'static str {
     }
 }
 
-/// An id as Kafka's tools print it; empty where there is none.
+/// Formats a topic id as Kafka's tools do. A missing or zero id gives an empty string.
 fn id_text(id: &[u8]) -> String {
     TopicId::from_slice(id)
         .filter(|id| !id.is_zero())

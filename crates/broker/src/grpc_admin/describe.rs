@@ -1,4 +1,4 @@
-//! The cluster as public messages.
+//! Builds the admin API's descriptions of the cluster and its topics.
 
 use std::collections::HashMap;
 
@@ -77,7 +77,7 @@ fn node(broker: &BrokerRegistration) -> BrokerNode {
     }
 }
 
-/// The topics that the caller may see, by name.
+/// The topics that the caller may describe, sorted by name.
 pub(super) fn topics(view: &View, include_internal: bool) -> ListTopicsResponse {
     let mut seen: Vec<_> = view
         .topics()
@@ -116,8 +116,8 @@ pub(super) fn topics(view: &View, include_internal: bool) -> ListTopicsResponse 
     }
 }
 
-/// Adds what is known of each topic. Who asks for what is `Here` gets the topics that this broker leads something of, and
-/// adds them up.
+/// Adds each topic's statistics. With `Here`, only topics with a partition led by this broker are kept, and the
+/// requesting broker sums the results.
 pub(super) fn add_figures(
     listed: &mut ListTopicsResponse,
     known: &TopicStatsByName,

@@ -1,4 +1,4 @@
-//! Feature levels over gRPC: what the cluster has agreed on, and raising it.
+//! Describes and updates the cluster's feature levels over gRPC.
 
 use metadata::ClusterImage;
 use protocol::CONSUMER_OFFSETS;
@@ -31,8 +31,8 @@ fn finalized(image: &ClusterImage, name: &str) -> i32 {
     image.features.get(name).copied().unwrap_or(unnamed).into()
 }
 
-/// Has the active controller finalize the levels: where none are named, the highest that this broker knows and that this
-/// cluster can have.
+/// Asks the active controller to finalize feature levels. If the request names none, it uses the highest levels that
+/// this broker supports and that this cluster can adopt.
 pub(super) async fn update(
     service: &Service,
     request: AdminUpdateFeaturesRequest,

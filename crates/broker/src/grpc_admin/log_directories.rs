@@ -17,7 +17,7 @@ use tonic::{Code, Status};
 use super::{QUESTION, denied, describe};
 use crate::service::{ForwardingPolicy, NotRemoved, Service};
 
-/// The broker with its log directories.
+/// Describes a broker and its log directories.
 pub(super) async fn describe_broker(
     service: &Service,
     request: DescribeBrokerRequest,
@@ -50,7 +50,7 @@ pub(super) async fn describe_broker(
     })
 }
 
-/// Of the replicas that are named, those that are here.
+/// The sizes of the named replicas that are on this broker.
 fn sizes(directories: &[LogDirectory], named: &[AssignedTopic]) -> Vec<ReplicaSize> {
     let named: HashSet<(&str, i32)> = named
         .iter()
@@ -83,7 +83,7 @@ fn sizes(directories: &[LogDirectory], named: &[AssignedTopic]) -> Vec<ReplicaSi
         .collect()
 }
 
-/// Removes what lies aside under a name, unless it may be needed yet.
+/// Removes the named stray log, unless it may still be needed.
 pub(super) async fn remove_aside(
     service: &Service,
     request: RemoveAsideReplicaRequest,
@@ -112,7 +112,7 @@ pub(super) async fn remove_aside(
     }
 }
 
-/// Whether this broker is the one that is asked.
+/// Whether the request is for this broker. Fails if a forwarded request reached the wrong broker.
 pub(super) fn is_asked_here(
     service: &Service,
     id: BrokerId,
@@ -126,7 +126,7 @@ pub(super) fn is_asked_here(
     Ok(id == me)
 }
 
-/// The failure of a call that was passed on.
+/// Maps the error of a forwarded call.
 fn of_peer(id: BrokerId, status: &Status) -> Status {
     match status.code() {
         Code::Unimplemented => Status::unimplemented(format!(

@@ -1,7 +1,7 @@
 //! The public administration service (`proto/ottla/v1/admin.proto`), on the client port of every broker.
 //!
-//! Questions are answered from this broker's image; changes are forwarded to the active controller and
-//! answered once this broker itself shows the result.
+//! Reads are served from this broker's image. Changes are forwarded to the active controller, and return once this
+//! broker has applied the result.
 
 mod acls;
 mod convert;
@@ -60,16 +60,16 @@ use crate::controller_client::ControllerError;
 use crate::peers::{admin, kafka_error};
 use crate::service::{Caller, Confirmation, ForwardingPolicy, NoMetadataYet, NotDescribed, Service};
 
-/// How long a change may take where the caller does not say.
+/// The timeout for a change if the caller gives none.
 const DEFAULT_TIMEOUT_MS: u32 = 30_000;
-/// However patient the caller, no call takes longer.
+/// The maximum timeout that a caller can request.
 const LONGEST_TIMEOUT_MS: u32 = 300_000;
-/// A little more than the controller is given, so that its own "timed out" arrives.
+/// Added to the controller's timeout, so that its own timeout error arrives before the local deadline.
 const MARGIN: Duration = Duration::from_millis(500);
-/// How long a question to the controller, or to another broker, may take.
+/// The timeout for a query to the controller or another broker.
 const QUESTION: Duration = Duration::from_secs(5);
 
-/// The service, as one listener has it.
+/// The admin service of one listener.
 #[derive(Clone, Debug)]
 pub struct AdminService {
     broker: Arc<BrokerContext>,
@@ -77,19 +77,19 @@ pub struct AdminService {
 }
 
 impl AdminService {
-    /// Over a broker; clients come in by the listener of this name.
+    /// Creates the service for the named listener.
     pub fn new(broker: Arc<BrokerContext>, listener: &str) -> Self {
         let listener = Arc::from(listener);
         Self { broker, listener }
     }
 
-    /// What the sender of a request may ask of the broker.
+    /// The [`Service`] for the request's sender.
     fn service<T>(&self, request: &Request<T>) -> Service {
         let caller = Caller::over_grpc(request, &self.listener);
         Service::new(Arc::clone(&self.broker), caller).telling(request)
     }
 
-    /// How far a request goes: another broker passes on what only this one can answer.
+    /// The request's forwarding policy. A request from another broker is not forwarded again.
     fn reach<T>(&self, request: &Request<T>) -> ForwardingPolicy {
         if self.is_passed_on(request) {
             ForwardingPolicy::Here
@@ -98,7 +98,7 @@ impl AdminService {
         }
     }
 
-    /// Whether another broker asks in the name of a client: this one answers by itself or not at all.
+    /// Whether another broker forwarded the request on behalf of a client.
     fn is_passed_on<T>(&self, request: &Request<T>) -> bool {
         admin::is_passed_on(request, &self.broker.images.current())
     }
@@ -110,18 +110,18 @@ impl From<NoMetadataYet> for Status {
     }
 }
 
-/// The cluster with everything in it, for who may see it as a whole.
+/// The unfiltered image, if the caller may describe the cluster.
 fn whole(service: &Service) -> Result<Arc<ClusterImage>, Status> {
     let grant = service.authorize_cluster(Operation::Describe).map_err(denied)?;
     Ok(Arc::clone(service.view().whole(grant)))
 }
 
-/// What a client may not do.
+/// The status for an authorization failure.
 fn denied(code: ErrorCode) -> Status {
     Status::permission_denied(format!("{code}: not authorized"))
 }
 
-/// The timeout that the controller is told, and when the call itself ends.
+/// Returns the timeout to send to the controller, and the local deadline.
 fn patience(asked: Option<u32>) -> (u32, Instant) {
     let timeout_ms = asked.unwrap_or(DEFAULT_TIMEOUT_MS).min(LONGEST_TIMEOUT_MS);
     (
@@ -130,7 +130,7 @@ fn patience(asked: Option<u32>) -> (u32, Instant) {
     )
 }
 
-/// A call that brought no reply, as a gRPC status.
+/// Maps a failed controller call to a gRPC status.
 fn status(error: &ControllerError) -> Status {
     let sentence = error.to_string();
     match error {
@@ -247,7 +247,7 @@ impl Admin for AdminService {
         let topics = if names.is_empty() {
             view.topics().map(|topic| describe::topic(&view, topic)).collect()
         } else {
-            // Once each: a description may be a megabyte, and a name is a few bytes.
+            // Deduplicate the names, because a name of a few bytes can produce a megabyte of description.
             let mut seen = HashSet::new();
             names
                 .into_iter()
@@ -709,7 +709,7 @@ impl Admin for AdminService {
         service.known_view()?;
         let reach = self.reach(&request);
         let queries = request.into_inner().queries;
-        // A broker that passes a query on has confirmed its partition, and retries if this one does not know it yet.
+        // A forwarding broker has already confirmed the partition, and retries if this broker does not know it yet.
         let named = queries.iter().filter(|_| reach == ForwardingPolicy::Cluster);
         let named = named.map(|query| (query.topic.as_str(), query.partition));
         let unconfirmed = service.confirm_partitions(named.collect()).await;
@@ -851,7 +851,7 @@ impl Admin for AdminService {
     }
 }
 
-/// Reads a scope and a name; the error is for the answer.
+/// Parses a scope and a name into a configuration resource. The error goes in the response body.
 fn config_resource(
     scope: i32,
     name: &str,

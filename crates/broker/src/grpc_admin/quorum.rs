@@ -1,4 +1,4 @@
-//! The quorum of controllers over gRPC.
+//! Controller quorum administration over gRPC.
 
 use protocol::grpc::v1::{
     AddControllerRequest, AddControllerResponse, AddVoterRequest, AdminDescribeQuorumResponse,
@@ -15,7 +15,7 @@ use crate::service::Service;
 /// The quorum as the active controller sees it.
 pub(super) fn describe(quorum: &DescribeQuorumReply) -> AdminDescribeQuorumResponse {
     let members = quorum.voters.iter().chain(&quorum.observers);
-    // The active controller has just seen itself: its clock alone measures how long ago the others were.
+    // The newest timestamp is the active controller's own. Use it as "now", so that all ages come from one clock.
     let now_ms = members.map(|member| member.last_seen_ms).max();
     let replicas = |members: &[QuorumMember]| {
         let replicas = members
@@ -32,7 +32,7 @@ pub(super) fn describe(quorum: &DescribeQuorumReply) -> AdminDescribeQuorumRespo
     }
 }
 
-/// Has the controller at an address added.
+/// Adds the controller at the given address to the quorum.
 pub(super) async fn add(
     service: &Service,
     request: AddControllerRequest,
@@ -57,7 +57,7 @@ pub(super) async fn add(
     }
 }
 
-/// Has a controller removed.
+/// Removes a controller from the quorum.
 pub(super) async fn remove(
     service: &Service,
     request: &RemoveControllerRequest,
@@ -86,7 +86,7 @@ pub(super) async fn remove(
     Ok(RemoveControllerResponse { error })
 }
 
-/// As `meta.properties` has it; nothing where it is not known.
+/// Formats a directory id as in `meta.properties`. An unknown id gives an empty string.
 fn directory(id: &[u8]) -> String {
     let known = DirectoryId::from_slice(id).filter(|id| !id.is_zero());
     known.map_or_else(String::new, |id| id.to_string())

@@ -11,7 +11,7 @@ use tonic::Status;
 use super::{patience, refused, status};
 use crate::service::{OtherParts, QuotaFilter, QuotaPart, Service};
 
-/// The quotas of every entity that has the request's parts.
+/// Lists the quotas of every entity that has the requested components.
 pub(super) fn list(service: &Service, request: ListQuotasRequest) -> Result<ListQuotasResponse, Status> {
     let parts = entity_from_wire(&request.entity.unwrap_or_default());
     let filter = QuotaFilter {

@@ -1,4 +1,4 @@
-//! Replicas that move from broker to broker: on request, off a drained broker, by the cluster itself.
+//! Alters and lists partition reassignments, whether started by an operator, a drain or the balancer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,10 +15,10 @@ use tonic::Status;
 use super::log_directories::describe_broker;
 use crate::service::{ForwardingPolicy, Service};
 
-/// How long the brokers may take to say how large their replicas are.
+/// The timeout for fetching replica sizes from a broker.
 const SIZES: Duration = Duration::from_secs(3);
 
-/// The request as the controller takes it.
+/// Converts the request to the controller's format.
 pub(super) fn to_controller(request: AdminAlterReassignmentsRequest) -> AlterPartitionReassignmentsRequest {
     let wish = |target: PartitionTarget| AlterReassignment {
         partition: Some(PartitionRef {
@@ -41,7 +41,7 @@ pub(super) fn to_controller(request: AdminAlterReassignmentsRequest) -> AlterPar
     }
 }
 
-/// What is under way, with how far it is where the brokers say so.
+/// Lists ongoing reassignments, with their progress if the brokers report it.
 pub(super) async fn list(
     service: &Service,
     image: &ClusterImage,
@@ -92,10 +92,10 @@ pub(super) async fn list(
     }
 }
 
-/// What brokers tell of their replicas, by broker, topic and partition.
+/// Replica sizes by broker, topic and partition.
 type Sizes = BTreeMap<(BrokerId, String, i32), ReplicaSize>;
 
-/// Asks the leaders and the new replicas' brokers, all at a time. One that does not answer is left out.
+/// Fetches sizes concurrently from the leaders and the new replicas' brokers. Brokers that do not respond are omitted.
 async fn sizes(service: &Service, under_way: &[(TopicPartition, &str, &PartitionRegistration)]) -> Sizes {
     let mut asked: BTreeMap<BrokerId, BTreeMap<&str, BTreeSet<i32>>> = BTreeMap::new();
     for &(tp, name, partition) in under_way {
@@ -128,7 +128,7 @@ async fn sizes(service: &Service, under_way: &[(TopicPartition, &str, &Partition
     told.into_iter().flatten().map(entry).collect()
 }
 
-/// A refusal of the whole call that is no failure of the cluster's.
+/// Rejects the whole request if a partition has both explicit replicas and a replication factor or `unpin`.
 pub(super) fn check(request: &AdminAlterReassignmentsRequest) -> Result<(), Status> {
     let ambiguous = |target: &&PartitionTarget| {
         !target.replicas.is_empty() && (target.replication_factor.is_some() || target.unpin)

@@ -1,4 +1,4 @@
-//! Users and their passwords over gRPC. Passwords themselves never come here, only what they are checked with.
+//! SCRAM user administration over gRPC. Clients send derived keys, never passwords.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use tonic::Status;
 use super::{patience, status};
 use crate::service::Service;
 
-/// Everybody who can log in by SCRAM.
+/// Lists the users that have SCRAM credentials.
 pub(super) fn list(service: &Service) -> Result<ListUsersResponse, Status> {
     let users = service.scram_users().map_err(|error| status(&error))?;
     let user = |name: &str| ScramUser {
@@ -31,7 +31,7 @@ pub(super) fn list(service: &Service) -> Result<ListUsersResponse, Status> {
     })
 }
 
-/// Gives a user a password, in place of any other.
+/// Sets a user's password, replacing all existing credentials.
 pub(super) async fn set_password(
     service: &Service,
     request: SetPasswordRequest,
@@ -55,7 +55,7 @@ pub(super) async fn set_password(
     Ok(SetPasswordResponse { error })
 }
 
-/// Takes a user's password away.
+/// Removes all of a user's credentials.
 pub(super) async fn remove(
     service: &Service,
     request: RemoveUserRequest,

@@ -1,4 +1,4 @@
-//! Records of gRPC clients as the batches that a Kafka client would have sent.
+//! Encodes records from gRPC clients as Kafka record batches.
 
 use bytes::Bytes;
 use protocol::batch::{BatchBuilder, Compression, HEADER_LEN, put_record};
@@ -9,22 +9,22 @@ use protocol::{ErrorCode, ProducerId};
 use crate::partitions::append::AppendError;
 use crate::records::Validator;
 
-/// However much a topic takes, batches of more than one record are no larger than this before compression.
+/// The maximum uncompressed size of a multi-record batch, even if the topic allows more.
 const BATCH_BYTES: usize = 1 << 20;
-/// Bytes that are compressed in well under a millisecond.
+/// Batches up to this size are compressed inline, which takes well under a millisecond.
 const BRIEF: usize = 16 << 10;
 
-/// A record on its way to its partition.
+/// A record that has been assigned to a partition.
 #[derive(Debug)]
 pub(super) struct Placed {
-    /// Where it stands in its request.
+    /// The record's index in its request.
     pub(super) position: usize,
     pub(super) record: NewRecord,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub(super) timestamp: i64,
 }
 
-/// The producer id and the sequence number with which a batch may be sent twice.
+/// The producer id and sequence number that make a batch safe to retry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sequence {
     pub(super) producer: ProducerId,
@@ -32,7 +32,7 @@ pub(super) struct Sequence {
 }
 
 impl Sequence {
-    /// After `count` records; wraps as Kafka's producers wrap it.
+    /// The sequence after `count` records. It wraps around as in Kafka's producers.
     pub(super) fn after(self, count: usize) -> Self {
         Self {
             next: ((i64::from(self.next) + count as i64) % (1 << 31)) as i32,
@@ -41,15 +41,15 @@ impl Sequence {
     }
 }
 
-/// How large a batch of more than one record may be before compression, where one of `largest` bytes is taken:
-/// what does not compress grows a little.
+/// The maximum uncompressed size of a multi-record batch if the topic accepts `largest` bytes. It leaves a margin,
+/// because incompressible data grows slightly when compressed.
 pub(super) fn limit(largest: usize, compressed: bool) -> usize {
     let kept_back = if compressed { largest / 64 + 256 } else { 0 };
     largest.saturating_sub(kept_back)
 }
 
-/// One batch of as many of `records` (at least one), from the first on, as `limit` bytes take, or of the
-/// first alone; and how many they are.
+/// Builds a batch from the leading `records` that fit in `limit` bytes, always including the first. Returns the batch
+/// and its record count. `records` must not be empty.
 pub(super) fn build(records: &[Placed], sequence: Option<Sequence>, limit: usize) -> (Bytes, usize) {
     let room = limit.min(BATCH_BYTES).saturating_sub(HEADER_LEN);
     let base_timestamp = records.first().map_or(-1, |first| first.timestamp);
@@ -87,7 +87,7 @@ pub(super) fn build(records: &[Placed], sequence: Option<Sequence>, limit: usize
     (builder.build(&framed, count as i32).into(), count)
 }
 
-/// The batch as it is sent.
+/// Compresses a batch with `codec`.
 pub(super) async fn compress(
     validator: &Validator,
     batch: Bytes,
@@ -103,7 +103,7 @@ pub(super) async fn compress(
     } else {
         validator.beside(work).await
     };
-    // Nothing of this can fail: the records are in memory, and there is no limit.
+    // This cannot fail, because the records are in memory and there is no size limit.
     compressed.map(Bytes::from).map_err(|error| {
         let why = format!("the batch could not be compressed: {error:?}");
         AppendError::new(ErrorCode::UnknownServerError, why)
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn what_does_not_compress_fits_all_the_same() {
-        // Without a pattern: a multiplicative generator's bytes.
+        // Incompressible bytes from a linear congruential generator.
         let mut state = 1_u64;
         let mut noise = |bytes: usize| {
             let next = |_| {

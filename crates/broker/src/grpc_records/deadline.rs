@@ -1,29 +1,29 @@
-//! Until when a call may take: what the client says in `grpc-timeout`, and what the request says.
+//! Computes call deadlines from the `grpc-timeout` header and the request's own timeout.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 
-/// How long a call is worked on where the client does not say.
+/// The timeout if the client gives none.
 pub(super) const DEFAULT: Duration = Duration::from_secs(30);
-/// However patient the client, no attempt takes longer.
+/// The maximum timeout of an attempt.
 pub(super) const LONGEST: Duration = Duration::from_secs(300);
 
-/// The client's own deadline, where it has one.
+/// The deadline from the client's `grpc-timeout` header, if any.
 pub(super) fn of_client(metadata: &MetadataMap) -> Option<Instant> {
     let timeout = parse(metadata.get("grpc-timeout")?.to_str().ok()?)?;
     Instant::now().checked_add(timeout)
 }
 
-/// The end of an attempt that begins now: after `timeout_ms`, or with the client's own deadline.
+/// The deadline of an attempt that starts now: `timeout_ms` from now or the client's deadline, whichever is earlier.
 pub(super) fn of_attempt(timeout_ms: Option<u32>, of_client: Option<Instant>) -> Instant {
     let timeout = timeout_ms.map_or(DEFAULT, |ms| Duration::from_millis(ms.into()).min(LONGEST));
     let end = Instant::now() + timeout;
     of_client.map_or(end, |client| client.min(end))
 }
 
-/// At most eight digits and a unit, as gRPC over HTTP/2 has it.
+/// Parses a `grpc-timeout` value: at most eight digits and a unit.
 fn parse(text: &str) -> Option<Duration> {
     let unit = text.chars().last()?;
     let digits = text.strip_suffix(unit)?;

@@ -10,22 +10,22 @@ use crate::partitions::read::Limits;
 use crate::peers::PartitionRead;
 use crate::service::{Grant, Service};
 
-/// For how long a leader is looked for.
+/// How long a read is retried.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Before it is asked again.
+/// The delay between retries.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// One read.
+/// The parameters of one read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Read {
     pub(super) tp: TopicPartition,
     pub(super) from: Offset,
     pub(super) isolation: Isolation,
-    /// One batch is read however large it is.
+    /// The size limit. The first batch is returned even if it is larger.
     pub(super) max_bytes: usize,
 }
 
-/// What is there from an offset on; nothing at the end.
+/// Reads from an offset without waiting for new records. The result is empty at the end of the log.
 pub(super) async fn read(service: &Service, grant: Grant, read: Read) -> Result<FetchedRecords, ErrorCode> {
     let limits = Limits {
         isolation: read.isolation,

@@ -1,10 +1,9 @@
-//! Records for programs without a Kafka client (`proto/ottla/v1/records.proto`), on the client port of every
+//! The records API for programs without a Kafka client (`proto/ottla/v1/records.proto`), on the client port of every
 //! broker.
 //!
-//! A call is taken by whichever broker it comes to. That broker makes batches of records and records of
-//! batches; appends, reads and commits happen at the leader or coordinator, which the [`Service`] reaches. The
-//! states of a call (a stream's offsets, a producer's sequence numbers) are with the broker that took it, so
-//! a call outlives every leader, and ends with its own broker.
+//! Any broker can serve a call. It converts between records and batches, and the [`Service`] forwards appends, reads
+//! and commits to the leader or coordinator. The call's state, such as a stream's offsets or a producer's sequence
+//! numbers, stays on the serving broker. A call therefore survives leader changes, but ends if that broker stops.
 
 mod batches;
 mod deadline;
@@ -48,21 +47,21 @@ use producers::Producers;
 use search::Searches;
 use write::Writing;
 
-/// The largest message from a client, in bytes: what gRPC programs expect.
+/// The maximum request size in bytes, which matches gRPC's usual default.
 const REQUEST_BYTES: usize = 4 << 20;
-/// Records of one message at most: it takes no thread for long. Far more are refused before they are decoded, by the
-/// memory that they would take (`protocol::grpc::codec`).
+/// The maximum number of records in one message, so that it cannot occupy a thread for long. Far larger counts are
+/// rejected before decoding, based on the memory that they would need (`protocol::grpc::codec`).
 const REQUEST_RECORDS: usize = 100_000;
-/// Headers of all of them at most.
+/// The maximum total number of record headers in one message.
 const REQUEST_HEADERS: usize = 200_000;
-/// What a message takes in memory beside its bytes, at least.
+/// The minimum memory overhead of a message, in bytes.
 const MESSAGE_OVERHEAD: usize = 256;
-/// What a record, or a header, takes beside its bytes.
+/// The memory overhead of a record or header, in bytes.
 const ITEM_OVERHEAD: usize = 128;
-/// Bytes of records that wait for their acknowledgement at a time, over all calls.
+/// The maximum bytes of unacknowledged records, across all calls.
 const UNACKNOWLEDGED_BYTES: usize = 128 << 20;
 
-/// The service.
+/// The gRPC `Records` service.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordsService {
     broker: Arc<BrokerContext>,
@@ -70,12 +69,12 @@ pub(crate) struct RecordsService {
     listener: Arc<str>,
     producers: Producers,
     partitioner: Arc<Partitioner>,
-    /// Permits are bytes.
+    /// One permit per unacknowledged byte.
     unacknowledged: Arc<Semaphore>,
-    /// What streams may read ahead of their clients.
+    /// The read-ahead budget of fetch streams.
     ahead: ReadAhead,
     searches: Searches,
-    /// False until the broker was ready for the first time: before, it does not know what there is.
+    /// False until the broker first becomes ready. Before that, its metadata is incomplete.
     open: watch::Receiver<bool>,
     /// Cancelled when the client ports close.
     stop: CancellationToken,
@@ -100,7 +99,7 @@ impl RecordsService {
         }
     }
 
-    /// The same, for clients that come in by the listener of this name.
+    /// A clone of the service for the named listener.
     pub(crate) fn on(&self, listener: &str) -> Self {
         Self {
             listener: Arc::from(listener),
@@ -108,18 +107,18 @@ impl RecordsService {
         }
     }
 
-    /// What the sender of a request may ask of the broker.
+    /// The [`Service`] for the request's sender.
     fn service<T>(&self, request: &Request<T>) -> Service {
         let caller = Caller::over_grpc(request, &self.listener);
         Service::new(Arc::clone(&self.broker), caller).telling(request)
     }
 
-    /// As it is mounted.
+    /// Wraps the service in a tonic server with the request size limit.
     pub(crate) fn server(self) -> RecordsServer<Self> {
         RecordsServer::new(self).max_decoding_message_size(REQUEST_BYTES)
     }
 
-    /// Waits until there is room for so many bytes more.
+    /// Reserves `bytes` of the budget for unacknowledged records, waiting until `deadline`.
     async fn room(&self, bytes: usize, deadline: Instant) -> Result<OwnedSemaphorePermit, Status> {
         let permits = bytes.clamp(1, UNACKNOWLEDGED_BYTES) as u32;
         let room = Arc::clone(&self.unacknowledged).acquire_many_owned(permits);
@@ -182,8 +181,8 @@ impl RecordsService {
         within(deadline, service.committed(request.into_inner(), deadline)).await
     }
 
-    /// Counts a call among the requests of the Kafka port; of a stream that is sent, the time to its
-    /// beginning.
+    /// Runs a call and records it in the same request metrics as Kafka requests. For a response stream, the latency is
+    /// the time until the stream starts.
     async fn measured<T>(
         &self,
         name: &'static str,
@@ -201,7 +200,7 @@ impl RecordsService {
     }
 }
 
-/// Waits until the caller's quota lets it write, and charges it for these bytes.
+/// Waits until the caller is within its produce quota, then charges these bytes.
 async fn within_quota(service: &Service, bytes: usize, deadline: Instant) -> Result<(), Status> {
     let key = QuotaKey::ProducerByteRate;
     if timeout_at(deadline, service.wait_for_quota(key)).await.is_err() {
@@ -212,7 +211,7 @@ async fn within_quota(service: &Service, bytes: usize, deadline: Instant) -> Res
     Ok(())
 }
 
-/// What comes of a coordinator's call until `deadline`.
+/// Awaits a coordinator call until `deadline`, and maps its error to a status.
 async fn within<T>(
     deadline: Instant,
     call: impl Future<Output = Result<T, protocol::grpc::v1::KafkaError>>,
@@ -226,7 +225,7 @@ async fn within<T>(
     }
 }
 
-/// Refuses what would take too long to look at; says about how many bytes the rest takes in memory.
+/// Rejects a request with too many records or headers. Otherwise returns its approximate size in memory.
 fn check(request: &ProduceRequest) -> Result<usize, Status> {
     let records = request.records.len();
     let headers: usize = request.records.iter().map(|record| record.headers.len()).sum();
@@ -265,7 +264,7 @@ fn compression(value: i32) -> Result<Compression, Status> {
     })
 }
 
-/// A newer client may know values that this broker does not.
+/// Rejects unknown enum values, which a newer client may send.
 fn known<E>(value: Result<E, UnknownEnumValue>, what: &str) -> Result<E, Status> {
     value.map_err(|unknown| {
         let why = format!("{what} {} is not known", unknown.0);
@@ -324,7 +323,7 @@ mod tests {
 
     use super::*;
 
-    /// So many records, with so many headers each.
+    /// A request with `records` records of `headers` headers each.
     fn request(records: usize, headers: usize) -> ProduceRequest {
         let record = NewRecord {
             headers: vec![RecordHeader::default(); headers],
@@ -349,7 +348,7 @@ mod tests {
         assert!(check(&request(REQUEST_RECORDS + 1, 0)).is_err());
     }
 
-    /// What is refused before it is decoded is told less exactly.
+    /// Valid requests must pass the decoder's limit, whose error is less precise.
     #[test]
     fn nothing_that_is_allowed_is_too_much_to_decode() {
         let fits = |request: &ProduceRequest| {
@@ -363,7 +362,7 @@ mod tests {
                 "{records} records, {headers} headers each"
             );
         }
-        // Vectors that have just grown.
+        // The worst case is vectors that have just grown their capacity.
         let mut worst = request(REQUEST_RECORDS, 1);
         for record in worst
             .records

@@ -1,14 +1,14 @@
-//! Which partition a record goes to, as Kafka's clients choose it.
+//! Assigns records to partitions the way Kafka's clients do.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use metadata::Topic;
 use protocol::PartitionIndex;
 
-/// Chooses for records that name no partition.
+/// Chooses partitions for records that do not specify one.
 #[derive(Debug, Default)]
 pub(super) struct Partitioner {
-    /// Whose turn it is among partitions for records without a key.
+    /// The round-robin counter for keyless records.
     turn: AtomicU32,
 }
 
@@ -20,8 +20,8 @@ impl Partitioner {
         PartitionIndex(((murmur2(key) & 0x7fff_ffff) % count) as i32)
     }
 
-    /// The partition for the keyless records of one request, which all go together: the next that has a
-    /// leader, or the next where none has.
+    /// The partition for all keyless records of one request. It rotates over the partitions that have a leader, or over
+    /// all partitions if none has one.
     pub(super) fn next(&self, topic: &Topic) -> PartitionIndex {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let led: Vec<PartitionIndex> = topic

@@ -17,23 +17,23 @@ use super::producers::Producer;
 use super::{RecordsService, check, deadline, status, within_quota, writing};
 use crate::service::Service;
 
-/// Bytes of messages that gather before the stream is left to wait.
+/// The bytes of messages to accumulate before applying backpressure to the stream.
 const ROUND_BYTES: usize = 4 << 20;
-/// For how long a broker that shuts down waits to hear what became of a round.
+/// How long a broker that is shutting down waits for the result of the round in flight.
 const LAST_ROUND: Duration = Duration::from_secs(2);
 
-/// Messages that go together: of one topic, in one manner.
+/// Consecutive messages with the same topic and options, which are written together.
 #[derive(Debug)]
 struct Round {
     request: ProduceRequest,
     messages: u64,
-    /// What its messages take in memory, roughly.
+    /// The approximate size of the messages in memory.
     bytes: usize,
-    /// For so many bytes.
+    /// The memory reservation for those bytes.
     room: OwnedSemaphorePermit,
 }
 
-/// A message for which there is room, or not in time.
+/// A message, its size, and its memory reservation or the error from waiting for it.
 type Entered = (ProduceRequest, usize, Result<OwnedSemaphorePermit, Status>);
 
 /// A round that was written, and the producer for the next.
@@ -47,8 +47,7 @@ struct Summary {
 }
 
 impl RecordsService {
-    /// Writes what comes until the client is done, or something cannot be written. However it ends, what
-    /// became of the round in flight is told.
+    /// Writes messages until the client finishes or a write fails. The result always covers the round in flight.
     pub(super) async fn produce_stream(
         &self,
         request: Request<Streaming<ProduceRequest>>,
@@ -62,13 +61,13 @@ impl RecordsService {
         let mut producer = None;
         let mut summary = Summary::default();
         let mut more = true;
-        // What has gathered and is in no round yet.
+        // The accumulated bytes that are not in flight yet.
         let mut waiting = 0;
         let mut ending: Option<Status> = None;
         let mut patience: Option<Instant> = None;
         loop {
             if let Some(status) = &ending {
-                // What has not begun is not written: the client knows from the count where to go on.
+                // Drop the rounds that have not started. The progress count tells the client where to resume.
                 gathered.clear();
                 entering = None;
                 let is_over = patience.is_some_and(|end| end <= Instant::now());
@@ -175,13 +174,13 @@ impl RecordsService {
     }
 }
 
-/// A message with what it takes in memory, unless it is too much to look at.
+/// Checks a message's limits and returns it with its size in memory.
 fn weighed(request: ProduceRequest) -> Result<(ProduceRequest, usize), Status> {
     let bytes = check(&request)?;
     Ok((request, bytes))
 }
 
-/// Adds a message to the last round, where it goes together with it, else begins another.
+/// Adds a message to the last round if it is compatible and fits. Otherwise starts a new round.
 fn gather(
     rounds: &mut VecDeque<Round>,
     mut request: ProduceRequest,
@@ -217,7 +216,7 @@ fn gather(
 }
 
 impl Summary {
-    /// Takes in what became of a round; fails with what the stream ends with.
+    /// Records the result of a round. An error is the stream's final status.
     fn take(
         &mut self,
         messages: u64,
@@ -254,7 +253,7 @@ impl Summary {
         }
     }
 
-    /// The status of a stream that ends because of `refused`.
+    /// The stream's final status: `refused` with the progress attached.
     fn ends(&self, refused: &Status) -> Status {
         status::and(refused, "ProduceProgress", &self.progress)
     }

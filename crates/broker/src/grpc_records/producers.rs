@@ -1,6 +1,8 @@
-//! Producer ids for gRPC clients. With one, a batch whose fate is unknown can be sent again: the leader
-//! recognises it (KIP-98). Calls borrow a producer each, for as long as they write, so there are as many as
-//! calls at a time, and a partition remembers few.
+//! A pool of producer ids for gRPC clients.
+//!
+//! A producer id makes it safe to retry a batch with an unknown outcome, because the leader detects duplicates
+//! (KIP-98). Each call borrows one producer while it writes. The number of ids therefore matches the number of
+//! concurrent calls, which keeps the partitions' producer state small.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,16 +15,17 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::batches::Sequence;
 use crate::producer_ids::ProducerIds;
 
-/// Before the controller is asked again for a block of ids.
+/// The delay before asking the controller for a block of ids again.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Producers that wait for another call at most.
+/// The maximum number of idle producers in the pool.
 const KEPT: usize = 256;
-/// A producer that has written to so many partitions is not kept.
+/// A producer that has written to more partitions than this is not pooled.
 const PARTITIONS: usize = 1000;
-/// Nor one that nobody wanted for so long: leaders forget producers (`producer.id.expiration.ms`).
+/// A producer that is idle for this long is dropped, because leaders expire producer state
+/// (`producer.id.expiration.ms`).
 const IDLE: Duration = Duration::from_secs(600);
 
-/// Producers that nobody uses now. A clone is a handle to the same.
+/// The pool of idle producers. Clones share the pool.
 #[derive(Clone, Debug)]
 pub(super) struct Producers {
     ids: ProducerIds,
@@ -45,14 +48,14 @@ impl Producers {
         }
     }
 
-    /// A producer for the caller alone. One that is not given back, as after a batch whose fate is
-    /// unknown, is forgotten.
+    /// Takes a producer for exclusive use. A producer that is not returned, for example after a batch with an unknown
+    /// outcome, is never reused.
     pub(super) async fn borrow(&self, deadline: Instant) -> Result<Producer, ErrorCode> {
         if let Some(producer) = self.kept() {
             return Ok(producer);
         }
         loop {
-            // Nothing was sent yet: whoever waited in vain may simply try again.
+            // Nothing has been sent yet, so a timeout here is safe to retry.
             let id = timeout_at(deadline, self.ids.next()).await;
             match id.unwrap_or(Err(ErrorCode::CoordinatorLoadInProgress)) {
                 Ok(id) => {
@@ -68,14 +71,14 @@ impl Producers {
         }
     }
 
-    /// The one that was used last.
+    /// Takes the most recently used idle producer.
     fn kept(&self) -> Option<Producer> {
         let mut idle = self.idle.lock();
         idle.retain(Producer::is_fresh);
         idle.pop()
     }
 
-    /// For whoever comes next. Everything that was sent with it has been acknowledged.
+    /// Returns a producer to the pool. All of its batches must have been acknowledged.
     pub(super) fn give_back(&self, mut producer: Producer) {
         producer.used = Instant::now();
         let mut idle = self.idle.lock();
@@ -86,12 +89,12 @@ impl Producers {
 }
 
 impl Producer {
-    /// Whether leaders still remember it for sure.
+    /// Whether it was used recently enough that leaders still have its state.
     pub(super) fn is_fresh(&self) -> bool {
         self.used.elapsed() < IDLE
     }
 
-    /// With what the next batch to `tp` is sent.
+    /// The sequence for the next batch to `tp`.
     pub(super) fn sequence(&self, tp: TopicPartition) -> Sequence {
         Sequence {
             producer: self.id,
@@ -99,7 +102,7 @@ impl Producer {
         }
     }
 
-    /// Everything up to `sequence` was acknowledged.
+    /// Records that everything before `sequence` was acknowledged.
     pub(super) fn reached(&mut self, tp: TopicPartition, sequence: Sequence) {
         self.used = Instant::now();
         self.next.insert(tp, sequence.next);

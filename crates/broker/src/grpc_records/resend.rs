@@ -14,7 +14,7 @@ use super::write::{append_once, topic_to_write};
 use super::{RecordsService, deadline, leaders, status, within_quota};
 use crate::service::{Grant, Service};
 
-/// A record as it lies in the log: names of headers need not be text there.
+/// A record as stored in the log, where header names need not be valid UTF-8.
 #[derive(Debug, PartialEq, Eq)]
 struct StoredRecord {
     key: Option<Bytes>,
@@ -92,7 +92,7 @@ async fn find(service: &Service, request: &ResendRequest) -> Result<StoredRecord
     found.ok_or_else(|| Status::not_found(format!("there is no record in {place}")))
 }
 
-/// The record of this offset.
+/// Finds the record at `offset`.
 fn pick(batches: Bytes, offset: i64) -> Result<Option<StoredRecord>, Undecodable> {
     for batch in Batches::new(batches) {
         let (header, batch) = batch?;

@@ -1,4 +1,4 @@
-//! Kafka's errors as gRPC statuses: the table is in `proto/ottla/v1/records.proto`.
+//! Maps Kafka errors to gRPC statuses. The table is documented in `proto/ottla/v1/records.proto`.
 
 use bytes::Bytes;
 use prost::Message;
@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 use crate::controller_client::MetadataUnconfirmed;
 use crate::peers::{code_of, kafka_error};
 
-/// A status travels in headers, and its sentence may quote what the client sent.
+/// The maximum message length. A status is sent in HTTP headers, and its message may quote client input.
 const MESSAGE_CHARS: usize = 500;
 
 /// `google.rpc.Status`, which gRPC clients read error details from.
@@ -56,7 +56,7 @@ pub(super) fn of(error: &KafkaError) -> Status {
     and(&Status::new(code(kafka), message), "KafkaError", &error)
 }
 
-/// The status for an error of this broker's own.
+/// The status for an error that this broker raises itself.
 pub(super) fn refused(code: ErrorCode, why: impl Into<String>) -> Status {
     of(&kafka_error(code, why))
 }
@@ -67,7 +67,7 @@ impl From<MetadataUnconfirmed> for Status {
     }
 }
 
-/// The Kafka error that a status stands for, where it does.
+/// Extracts the Kafka error from a status, if it has one.
 pub(crate) fn kafka_error_of(status: &Status) -> Option<KafkaError> {
     let told = RpcStatus::decode(status.details()).ok()?;
     let name = Detail::of("KafkaError", &()).type_url;
@@ -75,9 +75,9 @@ pub(crate) fn kafka_error_of(status: &Status) -> Option<KafkaError> {
     KafkaError::decode(detail.value).ok()
 }
 
-/// The status with one more message, which `proto/ottla/v1` calls `name`, among its details.
+/// Adds `message` to the status details. `name` is its type name in `proto/ottla/v1`.
 pub(super) fn and(status: &Status, name: &str, message: &impl Message) -> Status {
-    // What is there was written here; anything else would be replaced.
+    // Existing details come from this function. Undecodable ones are replaced.
     let mut told = RpcStatus::decode(status.details()).unwrap_or_default();
     told.code = status.code() as i32;
     status.message().clone_into(&mut told.message);
@@ -85,7 +85,7 @@ pub(super) fn and(status: &Status, name: &str, message: &impl Message) -> Status
     Status::with_details(status.code(), status.message(), told.encode_to_vec().into())
 }
 
-/// The status code that stands for a Kafka error.
+/// The gRPC status code for a Kafka error.
 fn code(error: ErrorCode) -> Code {
     match error {
         ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::GroupIdNotFound => {

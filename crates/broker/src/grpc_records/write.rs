@@ -1,8 +1,7 @@
-//! Writes records of one topic: chooses their partitions, makes batches, and has the leaders append them.
+//! Writes records to one topic: assigns partitions, builds batches and sends them to the leaders.
 //!
-//! Partitions are written side by side, the batches of one partition one after the other. With acks=all a
-//! batch is sent again, to whoever leads by then, until it is acknowledged or the time is up: its sequence
-//! number keeps it from being written twice.
+//! Partitions are written concurrently, and each partition's batches sequentially. With acks=all, a batch is retried at
+//! the current leader until it is acknowledged or the deadline passes. Its sequence number prevents duplicates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,10 +28,10 @@ use crate::partitions::append::AppendError;
 use crate::peers::{Appended, kafka_error};
 use crate::service::{Grant, Service, View};
 
-/// Before a leader is asked again that has just refused.
+/// The delay before retrying a rejected append.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Records to write, all in the same way.
+/// Records to write, with their shared options.
 #[derive(Debug)]
 pub(super) struct Writing {
     pub(super) topic: String,
@@ -45,7 +44,7 @@ pub(super) struct Writing {
 /// What all batches of a [`Writing`] have in common.
 #[derive(Clone, Copy)]
 struct BatchOptions {
-    /// Why the topic may be written to.
+    /// The authorization to write to the topic.
     grant: Grant,
     acks: Acks,
     compression: Compression,
@@ -54,17 +53,17 @@ struct BatchOptions {
     limit: usize,
 }
 
-/// What became of one partition's records.
+/// The results for one partition's records.
 struct Lane {
     tp: TopicPartition,
     results: Vec<(usize, ProducedRecord)>,
-    /// Where the next batch goes on; `None` where the fate of one is unknown.
+    /// The sequence for the next batch. `None` if a batch has an unknown outcome.
     sequence: Option<Sequence>,
 }
 
 impl RecordsService {
-    /// Writes everything, or what can be written: one result for each record, in their order. `producer` is
-    /// borrowed where it is needed and kept for the next call; it is gone after a failure.
+    /// Writes the records and returns one result per record, in order. If a producer is needed, one is borrowed and
+    /// left in `producer` for the next call. It is discarded after a failure.
     pub(super) async fn write(
         &self,
         service: &Service,
@@ -91,7 +90,7 @@ impl RecordsService {
         let now_ms = service.stamp_ms();
         let placed = place(&topic, &self.partitioner, writing.records, now_ms, &mut results);
         let idempotent = manner.acks == Acks::All && !placed.is_empty();
-        // Until everything is acknowledged it is nobody's.
+        // Take the producer out until everything is acknowledged, so that a failure discards it.
         let mut borrowed = match producer.take().filter(Producer::is_fresh) {
             Some(producer) => Some(producer),
             None if idempotent => Some(
@@ -126,7 +125,7 @@ impl RecordsService {
     }
 }
 
-/// The topic, which is created where that is allowed. `last` is the highest partition that the request names.
+/// Looks up the topic, creating it if allowed. `last` is the highest partition that the request names.
 pub(super) async fn topic_to_write(
     service: &Service,
     name: &str,
@@ -154,7 +153,7 @@ pub(super) async fn topic_to_write(
     find(&service.view()).map_err(|_| status::refused(error, format!("there is no topic {name}")))
 }
 
-/// Has a batch with a sequence number written once, at all in-sync replicas.
+/// Appends a batch that has a sequence number exactly once, with acks=all.
 pub(super) async fn append_once(
     service: &Service,
     grant: Grant,
@@ -177,7 +176,7 @@ pub(super) async fn append_once(
     })
 }
 
-/// Writes one partition's records. After a batch that fails, the rest is not tried: it would overtake.
+/// Writes one partition's records. It stops at the first failed batch, to preserve order.
 async fn write_partition(
     service: &Service,
     tp: TopicPartition,
@@ -196,8 +195,8 @@ async fn write_partition(
                 results.extend(written(tp, now, appended));
             }
             Err(refusal) => {
-                // A batch that was refused was not numbered either, but only the leader's word for
-                // its records is as good as that.
+                // A rejected batch uses no sequence numbers, but not every error proves a rejection, so discard the
+                // sequence.
                 sequence = None;
                 results.extend(failed(now, later, &refusal));
                 break;
@@ -212,8 +211,8 @@ async fn write_partition(
     }
 }
 
-/// Has one batch appended by whoever leads, in as many attempts as are safe. Once an attempt may have
-/// written it, no refusal of a later one says that it was not: the time is up, then.
+/// Appends one batch at the current leader, retrying while that is safe. Once an attempt has an unknown outcome, a
+/// later rejection is reported as a timeout, because the batch may have been written.
 async fn write_batch(
     service: &Service,
     tp: TopicPartition,
@@ -242,7 +241,7 @@ async fn write_batch(
                 let outcome = if manner.acks == Acks::All {
                     tokio::select! {
                         outcome = attempt => outcome,
-                        // It may hang at a broker that nobody follows any more.
+                        // The append may hang on a former leader.
                         () = replaced(service.images(), tp, epoch) => {
                             Err(AppendError::new(ErrorCode::NotLeaderOrFollower, "the leader has changed"))
                         }
@@ -266,13 +265,13 @@ async fn write_batch(
             });
         }
         tracing::debug!(partition = ?tp, error = %refusal.error, "appending again");
-        // News of the cluster, or a moment later. Nobody else publishes, so it is one of the two.
+        // Wait for a metadata change or the retry delay. Either one leads to a retry.
         let _ = timeout_at(Instant::now() + PAUSE, images.changed()).await;
     }
 }
 
-/// Whether the batch may be in the log, or come into it, after an attempt that ended so. A leader that is none
-/// any more may say so after it has appended.
+/// Whether the batch may still have been written after this error. A former leader can return `NOT_LEADER_OR_FOLLOWER`
+/// after it has appended.
 fn leaves_open(error: ErrorCode) -> bool {
     matches!(
         error,
@@ -283,7 +282,7 @@ fn leaves_open(error: ErrorCode) -> bool {
     )
 }
 
-/// The refusal of a batch that may have been written all the same.
+/// The error for a batch that failed but may have been written.
 fn in_doubt(last: AppendError) -> AppendError {
     match last.error {
         ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend => last,
@@ -297,8 +296,8 @@ fn in_doubt(last: AppendError) -> AppendError {
     }
 }
 
-/// Chooses each record's partition, and `now_ms` for its time where it has none; what cannot be written at all
-/// gets its result at once.
+/// Assigns each record a partition, and `now_ms` as its timestamp if it has none. Invalid records get their error in
+/// `results` immediately.
 fn place(
     topic: &Topic,
     partitioner: &Partitioner,
@@ -361,7 +360,7 @@ fn written(
     })
 }
 
-/// Each record of a batch that was refused, and of those that would have followed, with its reason.
+/// The error results for the records of a rejected batch, and for the records that would have followed it.
 fn failed(now: &[Placed], later: &[Placed], refusal: &AppendError) -> Vec<(usize, ProducedRecord)> {
     let faults: BTreeMap<usize, &str> = refusal
         .faults
@@ -383,7 +382,7 @@ fn failed(now: &[Placed], later: &[Placed], refusal: &AppendError) -> Vec<(usize
     of_batch.chain(of_rest).collect()
 }
 
-/// Who leads, and since which epoch; refused for good where the partition is gone.
+/// The partition's leader and leader epoch, if it has a leader. Fails if the partition was deleted.
 fn leader(image: &ClusterImage, tp: TopicPartition) -> Result<Option<(BrokerId, LeaderEpoch)>, AppendError> {
     let partition = image
         .partition(tp)
@@ -391,7 +390,7 @@ fn leader(image: &ClusterImage, tp: TopicPartition) -> Result<Option<(BrokerId, 
     Ok(partition.leader.map(|leader| (leader, partition.leader_epoch)))
 }
 
-/// Waits until somebody else leads, or the partition is gone.
+/// Waits until the leader epoch changes or the partition is deleted.
 async fn replaced(mut images: watch::Receiver<Arc<ClusterImage>>, tp: TopicPartition, epoch: LeaderEpoch) {
     let other = |image: &Arc<ClusterImage>| {
         image
@@ -399,7 +398,7 @@ async fn replaced(mut images: watch::Receiver<Arc<ClusterImage>>, tp: TopicParti
             .is_none_or(|partition| partition.leader_epoch != epoch)
     };
     if images.wait_for(other).await.is_err() {
-        // The store is gone, and with it this broker.
+        // The image store was dropped, so the broker is shutting down.
         std::future::pending::<()>().await;
     }
 }

@@ -8,22 +8,23 @@ use tokio::time::Instant;
 
 use crate::controller_client::ControllerError;
 
-/// However long a client is willing to wait, a call to the controller takes no longer.
+/// The maximum timeout of a controller call, whatever the client requests.
 const LONGEST: Duration = Duration::from_secs(300);
 
-/// Where a request says nothing of it: clients wait for 30 seconds by default (`request.timeout.ms`).
+/// The timeout for requests that have no timeout field. It is below the clients' default `request.timeout.ms` of 30
+/// seconds.
 pub(crate) const USUAL_TIMEOUT_MS: i32 = 20_000;
 
-/// A little more than the controller is given, so that its own "timed out" arrives.
+/// Added to the controller's timeout, so that its own timeout error arrives before the local deadline.
 const MARGIN: Duration = Duration::from_millis(500);
 
-/// The client's timeout in milliseconds, as the controller is told, and when the call itself ends.
+/// Returns the timeout in milliseconds to send to the controller, and the local deadline.
 pub(crate) fn deadline(timeout_ms: i32) -> (u32, Instant) {
     let timeout = Duration::from_millis(timeout_ms.max(0) as u64).min(LONGEST);
     (timeout.as_millis() as u32, Instant::now() + timeout + MARGIN)
 }
 
-/// A code and a sentence as the wire takes them; no sentence where nothing went wrong.
+/// The error code and message for a response. There is no message on success.
 pub(crate) fn outcome(error: Option<KafkaError>) -> (i16, Option<StrBytes>) {
     let error = error.unwrap_or_default();
     let message =
@@ -34,7 +35,7 @@ pub(crate) fn outcome(error: Option<KafkaError>) -> (i16, Option<StrBytes>) {
     )
 }
 
-/// What became of a call that brought no reply.
+/// The error code and message for a failed controller call.
 pub(crate) fn failure(error: &ControllerError) -> (i16, Option<StrBytes>) {
     (
         error.code().code(),
@@ -42,7 +43,7 @@ pub(crate) fn failure(error: &ControllerError) -> (i16, Option<StrBytes>) {
     )
 }
 
-/// A refusal of this broker's own.
+/// The error code and message for an error that this broker raises itself.
 pub(crate) fn refusal(code: ErrorCode, message: impl Into<String>) -> (i16, Option<StrBytes>) {
     (code.code(), Some(StrBytes::from_string(message.into())))
 }

@@ -19,12 +19,12 @@ use crate::client_memory::{ClientMemory, PAGE};
 use crate::listener::{SniffedStream, stall::Stall};
 use crate::metric_names;
 
-/// The most that one turn sends from a file, and from memory, which is several times dearer.
+/// The maximum bytes that one step sends from a file, and from memory, which costs several times more.
 const FILE_STEP: usize = 1 << 20;
 const COPY_STEP: usize = 256 << 10;
 const SLICES_MAX: usize = 64;
 
-/// Gives up a client that reads nothing, with [`io::ErrorKind::TimedOut`].
+/// Writes responses. Fails with [`io::ErrorKind::TimedOut`] if the client stops reading.
 pub(super) struct ResponseWriter<'a> {
     memory: &'a ClientMemory,
     bulk: &'a BulkQueue,
@@ -35,10 +35,10 @@ impl<'a> ResponseWriter<'a> {
         Self { memory, bulk }
     }
 
-    /// After an error a part of the answer may have gone: the connection is of no more use.
+    /// Writes one response. After an error the connection is unusable, because part of the response may have been sent.
     pub(super) async fn write(&self, stream: &mut SniffedStream, answer: Answer) -> io::Result<()> {
         let size = answer.size();
-        // Or each bit of the envelope is a packet of its own, and wakes the client.
+        // Without corking, each small piece between file ranges becomes its own packet and wakes the client.
         let corked = !answer.files.is_empty();
         if let Some(socket) = stream.plain_socket().filter(|_| corked) {
             SockRef::from(socket).set_tcp_cork(true)?;
@@ -59,7 +59,7 @@ impl<'a> ResponseWriter<'a> {
         Ok(())
     }
 
-    /// Each chunk is dropped, and its memory free, as soon as it has gone.
+    /// Writes chunks, freeing each one as soon as it is sent.
     async fn write_chunks(
         &self,
         stream: &mut (impl AsyncWrite + Unpin),
@@ -88,7 +88,8 @@ impl<'a> ResponseWriter<'a> {
             self.bulk.turn(range.remaining()).await;
             let sending = socket.async_io(Interest::WRITABLE, || range.send(socket.as_fd(), FILE_STEP));
             if self.unless_stalled(sending).await?.is_none() {
-                // So little need not be counted, and brings back the file and the pages that follow.
+                // This read is too small to need a memory reservation. It reopens the file and brings the following
+                // pages into the cache.
                 let read;
                 (read, range) = tokio::task::spawn_blocking(move || (range.read(PAGE), range)).await?;
                 self.write_chunks(stream, [read?].into()).await?;

@@ -1,5 +1,5 @@
-//! The table of Kafka APIs that this broker serves: the only source of what ApiVersions advertises,
-//! of what a connection accepts and hands to whom, of the names in metrics and of `docs/protocol-support.md`.
+//! The table of Kafka APIs that this broker serves. It is the single source for ApiVersions, request dispatch, metric
+//! labels and `docs/protocol-support.md`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -13,25 +13,25 @@ use super::dispatch::{Refused, Starting};
 use super::handlers;
 use crate::metric_names;
 
-/// One API: its versions, and what answers it.
+/// One Kafka API, with its versions and handler.
 #[derive(Clone, Copy, Debug)]
 pub struct Api {
-    /// Which.
+    /// The API key.
     pub key: ApiKey,
-    /// Lowest version that ApiVersions names.
+    /// The lowest version that ApiVersions advertises.
     pub advertised_from: i16,
-    /// Lowest version that is answered; a lower one closes the connection.
+    /// The lowest version that is served. A lower one closes the connection.
     pub served_from: i16,
     /// Highest version, advertised and served.
     pub to: i16,
-    /// Decodes a request's body, which the guard has passed, and starts what answers it.
+    /// Decodes a request body that has passed the guard, and starts its handler.
     pub(crate) begin: Begin,
 }
 
-/// From a request and its body to what is worked on.
+/// A function that decodes a request body and starts its handler.
 pub(crate) type Begin = fn(Request, Bytes) -> Result<Starting, Refused>;
 
-/// By key.
+/// API names by key.
 static NAMES: LazyLock<BTreeMap<i16, String>> = LazyLock::new(|| {
     let name = |api: &Api| (api.key as i16, format!("{:?}", api.key));
     APIS.iter().map(name).collect()
@@ -54,7 +54,7 @@ impl Api {
         NAMES.get(&(self.key as i16)).map_or("other", String::as_str)
     }
 
-    /// Counts a partition of a request as failed, unless `error` is none.
+    /// Counts a per-partition error in the metrics. Does nothing for `NONE`.
     pub(crate) fn count_error(&self, error: ErrorCode) {
         if !error.is_none() {
             metrics::counter!(metric_names::REQUEST_ERRORS, "request" => self.name(), "error" => error.name())
@@ -62,7 +62,7 @@ impl Api {
         }
     }
 
-    /// Whether `version` is answered.
+    /// Whether `version` is served.
     pub const fn serves(&self, version: i16) -> bool {
         self.served_from <= version && version <= self.to
     }
@@ -129,7 +129,7 @@ pub const APIS: &[Api] = &[
     handlers::remove_raft_voter::API,
 ];
 
-/// The API of this key, where it is served.
+/// The API with this key, if it is served.
 pub fn find(key: i16) -> Option<&'static Api> {
     APIS.iter().find(|api| api.key as i16 == key)
 }

@@ -1,4 +1,4 @@
-//! What a client may do, as Kafka's bit sets (KIP-430): bit n is the operation with code n of
+//! A client's authorized operations as Kafka's bit sets (KIP-430). Bit n is the operation with code n in
 //! `org.apache.kafka.common.acl.AclOperation`.
 
 use security::acl::Operation::{
@@ -11,7 +11,7 @@ use crate::service::View;
 /// The client did not ask.
 pub(super) const NOT_REQUESTED: i32 = i32::MIN;
 
-/// Everything that can be done to a topic.
+/// The operations that apply to a topic.
 const OF_TOPIC: [Operation; 8] = [
     Read,
     Write,
@@ -22,7 +22,7 @@ const OF_TOPIC: [Operation; 8] = [
     DescribeConfigs,
     AlterConfigs,
 ];
-/// Everything that can be done to the cluster.
+/// The operations that apply to the cluster.
 const OF_CLUSTER: [Operation; 7] = [
     Create,
     Alter,
@@ -32,21 +32,21 @@ const OF_CLUSTER: [Operation; 7] = [
     AlterConfigs,
     IdempotentWrite,
 ];
-/// Everything that can be done to a group.
+/// The operations that apply to a group.
 const OF_GROUP: [Operation; 5] = [Read, Delete, Describe, DescribeConfigs, AlterConfigs];
 
-/// Those of the operations that the client may do.
+/// The bit set of the operations that `may` allows.
 fn bits(operations: &[Operation], may: impl Fn(Operation) -> bool) -> i32 {
     let allowed = operations.iter().filter(|&&operation| may(operation));
     allowed.fold(0, |bits, operation| bits | 1 << operation.code())
 }
 
-/// What the client may do with a topic.
+/// The client's authorized operations on a topic.
 pub(super) fn of_topic(view: &View, topic: &str) -> i32 {
     bits(&OF_TOPIC, |operation| view.may_with_topic(topic, operation))
 }
 
-/// What the client may do with the cluster; nothing, where it may not see it, as in Kafka.
+/// The client's authorized operations on the cluster. As in Kafka, the set is empty without Describe.
 pub(super) fn of_cluster(view: &View) -> i32 {
     if !view.may_with_cluster(Describe) {
         return 0;
@@ -54,7 +54,7 @@ pub(super) fn of_cluster(view: &View) -> i32 {
     bits(&OF_CLUSTER, |operation| view.may_with_cluster(operation))
 }
 
-/// What the client may do with a group: nothing is said where it could not be described, or was not asked for.
+/// The client's authorized operations on a group. They are omitted if not requested, or if describing the group failed.
 pub(super) fn of_group(view: &View, group: &str, requested: bool, error_code: i16) -> i32 {
     if !requested || error_code != 0 {
         return NOT_REQUESTED;

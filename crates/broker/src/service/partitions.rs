@@ -1,4 +1,4 @@
-//! What is asked of partitions that this broker leads, beside their records.
+//! Record deletion and epoch lookups on partitions that this broker leads.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use tokio::time::{Instant, timeout_at};
 use super::{Service, TopicRef};
 
 impl Service {
-    /// Deletes the records before `up_to`, or all that are committed, and says where the log begins then. Done once no
-    /// live replica shows them any more, so that no failover brings them back; REQUEST_TIMED_OUT: they are deleted all
-    /// the same.
+    /// Deletes the records before `up_to`, or all committed records, and returns the new log start offset. Waits until
+    /// every live replica has deleted them, so that a failover cannot bring them back. After REQUEST_TIMED_OUT the
+    /// deletion still takes effect.
     pub(crate) async fn delete_records(
         &self,
         topic: &TopicRef,
@@ -36,7 +36,7 @@ impl Service {
         }
     }
 
-    /// The replica here that leads the partition, if records of it may be deleted.
+    /// The local replica, if the caller may delete its records and the topic permits deletion.
     fn purgeable(&self, topic: &TopicRef, partition: PartitionIndex) -> Result<Arc<Partition>, ErrorCode> {
         let view = self.view();
         let topic = view.topic(topic, Operation::Delete)?;
@@ -48,7 +48,7 @@ impl Service {
         let replica = broker.replicas.partition(tp)?;
         let image = view.whole(topic.grant);
         let settings = TopicSettings::resolve(image, &topic.name, &broker.config.node_defaults);
-        // Compaction alone decides there what goes.
+        // In a compact-only topic, only compaction removes records.
         if settings.cleanup_policy.delete {
             Ok(replica)
         } else {
@@ -56,7 +56,8 @@ impl Service {
         }
     }
 
-    /// Where an epoch ends in the leader's log. `current` is the epoch in which the caller takes this broker for it.
+    /// The end offset of `epoch` in the leader's log. `current` is the leader epoch that the caller believes is
+    /// current.
     pub(crate) fn end_of_epoch(
         &self,
         topic: &TopicRef,

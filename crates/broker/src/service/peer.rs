@@ -11,13 +11,13 @@ use super::access::Grant;
 use crate::peers::admin::PeerAdmin;
 
 impl Service {
-    /// The administration of broker `id`, which has `patience` for each answer. An error: it was not asked anything.
+    /// An admin client for broker `id`, with `patience` as its request timeout. An error means that nothing was sent.
     pub(crate) async fn peer(&self, id: BrokerId, patience: Duration) -> Result<PeerAdmin, Status> {
-        // The question was authorized here; the other broker trusts this one.
+        // The request was authorized here, and the other broker trusts this one.
         self.broker(Grant::FREE).peers.admin(id, patience).await
     }
 
-    /// Begins the controlled shutdown of a broker, this one or another.
+    /// Starts the controlled shutdown of this or another broker.
     pub(crate) async fn shut_down_broker(&self, id: BrokerId) -> Result<(), Status> {
         let allowed = self.authorize_cluster(Operation::Alter);
         let grant = allowed.map_err(|_| Status::permission_denied("not authorized to end brokers"))?;

@@ -27,11 +27,11 @@ const TURN_BYTES: usize = 64 << 10;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ProduceOptions {
     pub(crate) acks: Acks,
-    /// Whether the client knows of Zstandard (KIP-110).
+    /// Whether the client supports Zstandard (KIP-110).
     pub(crate) zstd: bool,
 }
 
-/// Records for one partition, of which there must be one batch.
+/// The records for one partition, which must form exactly one batch.
 #[derive(Clone, Debug)]
 pub(crate) struct Produced<'a> {
     pub(crate) topic: &'a TopicRef,
@@ -74,7 +74,7 @@ struct PendingTransactionalBatch {
 }
 
 impl Service {
-    /// Validates the records and queues them. Appends are made in the order in which these calls end.
+    /// Validates the records and queues the append. Appends happen in the order in which these calls complete.
     pub(crate) async fn produce(
         &self,
         produced: Produced<'_>,

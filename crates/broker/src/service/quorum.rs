@@ -1,4 +1,4 @@
-//! Controllers are added to the quorum and removed from it (KIP-853).
+//! Adds controllers to the quorum and removes them (KIP-853).
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::controller_client::ControllerError;
 const SHUTDOWN_CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl Service {
-    /// Adds a controller to the quorum of `cluster_id`, where one is named.
+    /// Adds a controller to the quorum. If `cluster_id` is given, it must match this cluster.
     pub(crate) async fn add_voter(
         &self,
         cluster_id: Option<&str>,
@@ -33,7 +33,7 @@ impl Service {
         controller.add_voter(request, deadline).await
     }
 
-    /// Removes a controller from the quorum of `cluster_id`, where one is named.
+    /// Removes a controller from the quorum. If `cluster_id` is given, it must match this cluster.
     pub(crate) async fn remove_voter(
         &self,
         cluster_id: Option<&str>,

@@ -1,4 +1,4 @@
-//! Client quotas: which are set, and changing them.
+//! Lists and changes client quotas.
 
 use protocol::grpc::v1::{AlterClientQuotasRequest, KafkaError};
 use security::acl::Operation;
@@ -8,16 +8,16 @@ use tokio::time::Instant;
 use super::{Service, not_allowed};
 use crate::controller_client::ControllerError;
 
-/// What one part of an entity must be.
+/// A condition on one component of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum QuotaPart {
-    /// Exactly this.
+    /// The component has exactly this name.
     Is(QuotaName),
-    /// It is there, whatever it is.
+    /// The component is present, with any name.
     IsNamed,
 }
 
-/// Whether entities are meant that have more parts than a filter names.
+/// Whether a matching entity may have components that the filter does not name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum OtherParts {
     #[default]
@@ -25,7 +25,7 @@ pub(crate) enum OtherParts {
     MustNot,
 }
 
-/// Which entities are meant; a part that is `None` is no condition.
+/// A filter for quota entities. A component that is `None` has no condition of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct QuotaFilter {
     pub(crate) user: Option<QuotaPart>,
@@ -35,7 +35,7 @@ pub(crate) struct QuotaFilter {
 }
 
 impl QuotaFilter {
-    /// Whether the entity is meant.
+    /// Whether the entity matches the filter.
     pub(crate) fn matches(&self, entity: &QuotaEntity) -> bool {
         let parts = [
             (&self.user, &entity.user),
@@ -60,7 +60,7 @@ impl Service {
         Ok(self.view().whole(grant).client_quotas.clone())
     }
 
-    /// One result for each entry, in the order of the request.
+    /// Changes quotas. Returns one result per entry, in request order.
     pub(crate) async fn alter_client_quotas(
         &self,
         request: AlterClientQuotasRequest,

@@ -1,4 +1,4 @@
-//! A topic as a request names it.
+//! A request's reference to a topic, by name or id.
 
 use std::sync::Arc;
 
@@ -8,17 +8,17 @@ use protocol::{ErrorCode, TopicId, TopicName};
 /// How the client named the topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum TopicRef {
-    /// By name, which may not be a valid one.
+    /// By name, which may be invalid.
     Name(String),
     /// By id, which may be zero.
     Id(TopicId),
 }
 
 impl TopicRef {
-    /// The topic, whoever asks, or the error that Kafka gives for one that is not there.
+    /// Looks up the topic without authorization. An unknown topic gives the same error as in Kafka.
     pub(super) fn look_up<'a>(&self, image: &'a ClusterImage) -> Result<&'a Arc<Topic>, ErrorCode> {
         match self {
-            // What cannot be a name names a topic that is not there.
+            // An invalid name is treated as an unknown topic.
             Self::Name(name) => TopicName::new(name)
                 .ok()
                 .and_then(|name| image.topic(name.as_str()))

@@ -10,8 +10,8 @@ use super::access::Grant;
 use crate::auto_create;
 
 impl Service {
-    /// Creates those of the topics that have a valid name and are not there, where `auto.create.topics.enable` allows
-    /// it. Returns what went wrong, by name; what was created is in this broker's image.
+    /// Creates the missing topics that have valid names, if `auto.create.topics.enable` is set. Returns the errors by
+    /// topic name. Created topics are already in this broker's image on return.
     pub(crate) async fn create_missing_topics<'a>(
         &self,
         names: impl Iterator<Item = &'a str>,
@@ -22,7 +22,7 @@ impl Service {
         }
         let view = self.view();
         let all = view.may_with_cluster(Operation::Create);
-        // One that the caller may not see is not there for it, and one that it may not create stays away.
+        // Create only topics that the caller may both describe and create.
         let may_create = |name: &&str| {
             view.may_with_topic(name, Operation::Describe)
                 && (all || view.may_with_topic(name, Operation::Create))

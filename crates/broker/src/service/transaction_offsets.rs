@@ -1,5 +1,5 @@
-//! Offsets that a producer commits in its transaction: they lie in the group's partition of `__consumer_offsets`, which
-//! belongs to the transaction like any partition that is written to.
+//! Transactional offset commits. They are written to the group's `__consumer_offsets` partition, which joins the
+//! transaction like any other partition.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +22,8 @@ use super::{Service, mismatch};
 use crate::coordinators::{JoinTransaction, join, transactions_served};
 
 impl Service {
-    /// Keeps how far a group has read, from the moment on in which the producer's transaction is committed. The answer has
-    /// every topic and partition in the order of the request.
+    /// Commits offsets that take effect when the producer's transaction commits. The response lists every topic and
+    /// partition in request order.
     pub(crate) async fn commit_offsets_in_transaction(
         &self,
         api_version: i16,
@@ -70,7 +70,7 @@ impl Service {
         TxnOffsetCommitResponse::default().with_topics(response)
     }
 
-    /// Has the group's partition join the transaction, where it does not belong to it yet.
+    /// Verifies that the group's partition is in the transaction, or adds it.
     async fn writer_for(
         &self,
         grant: Grant,
@@ -133,7 +133,7 @@ impl Service {
     }
 }
 
-/// The code of a partition, for who takes this broker for a group's coordinator.
+/// Maps a partition error to the code that a client expects from a group coordinator.
 fn code_for_group(refused: PartitionAppendError) -> ErrorCode {
     match refused {
         PartitionAppendError::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch,
@@ -141,7 +141,7 @@ fn code_for_group(refused: PartitionAppendError) -> ErrorCode {
     }
 }
 
-/// Likewise what a producer would be told of the transaction's coordinator: that it is to come again.
+/// Maps a retriable transaction verification error, meant for producers, to its group coordinator equivalent.
 fn from_coordinator(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::NotEnoughReplicas => ErrorCode::CoordinatorNotAvailable,
@@ -149,7 +149,7 @@ fn from_coordinator(error: ErrorCode) -> ErrorCode {
     }
 }
 
-/// Enters what was decided into the answer, beside what is refused already.
+/// Copies the coordinator's results into the response, keeping the errors that are already there.
 fn fill_in(
     response: &mut [TxnOffsetCommitResponseTopic],
     decided: Result<TxnOffsetCommitResponse, ErrorCode>,

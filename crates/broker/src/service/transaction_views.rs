@@ -1,4 +1,4 @@
-//! What clients are told of transactions: by their coordinators, and by the leaders of partitions.
+//! Describes transactions from the state of local coordinators and partition leaders.
 
 use coordinator::transaction::{ListFilter, ListedTransaction, TransactionView};
 use protocol::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition};
@@ -9,7 +9,7 @@ use super::Service;
 use super::access::Grant;
 
 impl Service {
-    /// One transactional id, if this broker coordinates it.
+    /// Describes a transactional id, if this broker coordinates it.
     pub(crate) async fn describe_transaction(
         &self,
         transactional_id: &str,
@@ -26,12 +26,12 @@ impl Service {
         Ok(described)
     }
 
-    /// The transactional ids that this broker coordinates, as far as they pass the filter.
+    /// Lists the transactional ids that this broker coordinates and that match the filter.
     pub(crate) async fn list_transactions(
         &self,
         filter: ListFilter,
     ) -> Result<Vec<ListedTransaction>, ErrorCode> {
-        // Those that it may not see are left out.
+        // Ids that the caller may not describe are omitted.
         let mut listed = self.broker(Grant::FREE).transactions.list(filter).await?;
         let view = self.view();
         listed.retain(|listed| {
@@ -40,7 +40,7 @@ impl Service {
         Ok(listed)
     }
 
-    /// The producers that a partition knows, if this broker leads it.
+    /// A partition's producer state, if this broker leads it.
     pub(crate) fn producers(
         &self,
         topic: &str,

@@ -1,4 +1,4 @@
-//! Transactions, as producers ask their coordinator for them.
+//! Producer requests to the transaction coordinator.
 
 use coordinator::runtime::placement;
 use coordinator::transaction::{
@@ -14,7 +14,7 @@ use super::access::Grant;
 use crate::coordinators::transactions_served;
 
 impl Service {
-    /// A producer id that nobody else has been given, for who may write somewhere.
+    /// Allocates a new producer id. The caller needs Write on some topic, or `IdempotentWrite` on the cluster.
     pub(crate) async fn fresh_producer_id(&self) -> Result<ProducerId, ErrorCode> {
         let grant = if self.may_with_some_topic(Operation::Write) {
             Grant::FREE
@@ -28,8 +28,8 @@ impl Service {
         self.broker(grant).producer_ids.next().await
     }
 
-    /// Who a client writes as under its transactional id. `current`: who it was so far (KIP-360); without it, it takes the
-    /// place of whoever came before.
+    /// Returns the producer id and epoch for a transactional id. `current` is the client's previous id and epoch
+    /// (KIP-360). Without it, the client fences the previous producer.
     pub(crate) async fn initialize_producer(
         &self,
         transactional_id: TransactionalId,
@@ -47,7 +47,7 @@ impl Service {
         self.producer_of(&id, initialize).await
     }
 
-    /// Adds partitions, all of which exist, to a producer's transaction.
+    /// Adds partitions to a producer's transaction. The partitions must exist.
     pub(crate) async fn add_to_transaction(
         &self,
         transactional_id: TransactionalId,
@@ -59,13 +59,13 @@ impl Service {
             transactional_id,
             producer,
             partitions,
-            // Those of the second protocol are added by the partitions' leaders.
+            // In V2, partition leaders add partitions instead of the client.
             version: TransactionVersion::V1,
         });
         self.transaction(&id, add).await.map(drop)
     }
 
-    /// Adds a group to a producer's transaction: it will commit offsets for it.
+    /// Adds a group's `__consumer_offsets` partition to a transaction, so that the producer can commit offsets for it.
     pub(crate) async fn add_group_to_transaction(
         &self,
         transactional_id: TransactionalId,
@@ -89,7 +89,7 @@ impl Service {
             .await
     }
 
-    /// Commits or aborts. The client goes on as the producer that comes out.
+    /// Commits or aborts a transaction. Returns the producer id and epoch that the client must use next.
     pub(crate) async fn end_transaction(
         &self,
         transactional_id: TransactionalId,
@@ -128,7 +128,7 @@ impl Service {
         }
     }
 
-    /// Has this broker answer as the coordinator, if it is that.
+    /// Authorizes a request and sends it to the local transaction coordinator.
     async fn transaction(
         &self,
         id: &TransactionalId,

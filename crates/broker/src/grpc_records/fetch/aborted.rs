@@ -6,17 +6,17 @@ use std::collections::{HashSet, VecDeque};
 use protocol::{ProducerId, batch::BatchHeader};
 use replication::AbortedTransaction;
 
-/// The aborted transactions of one read, while its batches are gone through in order.
+/// Tracks the aborted transactions of one read while its batches are processed in order.
 #[derive(Debug)]
 pub(in crate::grpc_records) struct Aborted {
-    /// Those that begin later, by their first offsets.
+    /// The transactions that have not started yet, sorted by first offset.
     ahead: VecDeque<AbortedTransaction>,
-    /// Whose transaction is being left out.
+    /// The producers whose current transaction is aborted.
     producers: HashSet<ProducerId>,
 }
 
 impl Aborted {
-    /// As the leader told them, by their first offsets.
+    /// Takes the leader's list, sorted by first offset.
     pub(in crate::grpc_records) fn new(transactions: Vec<AbortedTransaction>) -> Self {
         Self {
             ahead: transactions.into(),
@@ -24,7 +24,7 @@ impl Aborted {
         }
     }
 
-    /// Whether the next batch belongs to one of them.
+    /// Whether the next batch belongs to an aborted transaction.
     pub(in crate::grpc_records) fn hides(&mut self, header: &BatchHeader) -> bool {
         let has_begun = |transaction: &AbortedTransaction| transaction.first_offset < header.next_offset();
         while self.ahead.front().is_some_and(has_begun) {
@@ -36,7 +36,7 @@ impl Aborted {
             return false;
         };
         if header.is_control() {
-            // Its transaction ends here, however it does.
+            // Any marker ends the producer's transaction.
             self.producers.remove(&producer_id);
             return false;
         }
@@ -90,7 +90,7 @@ mod tests {
             (data(1, 6, 0), false),
             (data(1, 8, TRANSACTIONAL), true),
             (marker(1, 10, TransactionEnd::Abort), false),
-            // Its next transaction was committed, and the one after that was not.
+            // The producer's next transaction was committed, and the one after that was aborted.
             (data(1, 11, TRANSACTIONAL), false),
         ];
         for (header, hidden) in log {

@@ -1,4 +1,4 @@
-//! What all streams together may hold of what was read for them, and decode at a time.
+//! Broker-wide limits on the read-ahead memory and concurrent decoding of fetch streams.
 
 use std::sync::Arc;
 
@@ -6,24 +6,24 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::records::Validator;
 
-/// Bytes of batches that are being read, or wait to be handed out, over all streams.
+/// The maximum bytes of batches that are being read or waiting to be sent, across all streams.
 const HELD_BYTES: usize = 256 << 20;
 
-/// The budget of a broker's streams. A clone is a handle to the same.
+/// The read-ahead budget of a broker's streams. Clones share the budget.
 #[derive(Clone, Debug)]
 pub(in crate::grpc_records) struct ReadAhead {
-    /// Permits are bytes.
+    /// One permit per byte.
     bytes: Arc<Semaphore>,
-    /// Places of their own: readers take none from the producers of the Kafka port.
+    /// A separate pool, so that decoding does not take slots from Kafka producers.
     pub(super) decoding: Validator,
 }
 
-/// A part of the budget, until it is dropped.
+/// A reservation from the budget, released on drop.
 #[derive(Debug)]
 pub(super) struct Held {
-    /// The semaphore is never closed; without a permit there would be no bound, and no harm.
+    /// `None` only if the semaphore is closed, which never happens and would merely lift the limit.
     permit: Option<OwnedSemaphorePermit>,
-    /// Whether it was not there at once.
+    /// Whether the reservation had to wait.
     pub(super) waited: bool,
 }
 
@@ -39,7 +39,7 @@ impl ReadAhead {
         }
     }
 
-    /// Waits for `bytes` of the budget, or all of it; in the order of asking.
+    /// Reserves `bytes`, capped at the whole budget. Waiters are served in FIFO order.
     pub(super) async fn take(&self, bytes: usize) -> Held {
         let permits = bytes.clamp(1, HELD_BYTES) as u32;
         if let Ok(permit) = Arc::clone(&self.bytes).try_acquire_many_owned(permits) {
@@ -56,7 +56,7 @@ impl ReadAhead {
 }
 
 impl Held {
-    /// Gives back what goes beyond `bytes`.
+    /// Releases the part of the reservation above `bytes`.
     pub(super) fn shrink_to(&mut self, bytes: usize) {
         if let Some(permit) = &mut self.permit {
             let surplus = permit.num_permits().saturating_sub(bytes);

@@ -1,4 +1,4 @@
-//! Batches as they lie in the log, as records for gRPC clients.
+//! Decodes stored record batches into records for gRPC clients.
 
 use std::io::{BufReader, Read};
 
@@ -9,43 +9,43 @@ use protocol::grpc::v1::{FetchedRecord, RecordHeader};
 use protocol::records::{Deltas, OpenBounds, RecordView, RecordWalk, Span, WalkError, open};
 use protocol::{LeaderEpoch, Offset};
 
-/// What a message carries beside its records, and what a record, or a header, takes beside its bytes.
+/// The overhead in bytes assumed for each message, record and header.
 const FRAMING: usize = 32;
-/// The largest record that is handed out, in bytes of memory: it is whole there, however it was compressed.
+/// The maximum uncompressed size of a returned record, which is held in memory in full.
 const RECORD_BYTES: usize = 64 << 20;
-/// What a header takes of them, beside its bytes.
+/// The per-header overhead that counts towards that limit.
 const HEADER_BYTES: usize = 64;
 
 /// Records of one batch that go into one message.
 #[derive(Debug, PartialEq)]
 pub(super) struct Part {
     pub(super) records: Vec<FetchedRecord>,
-    /// The offset after the last of them; after the batch where nothing of it is left.
+    /// The offset after the last record, or after the batch if the batch is finished.
     pub(super) next: Offset,
     /// The epoch in which the batch was written.
     pub(super) epoch: LeaderEpoch,
-    /// What the records take at most, in bytes of a message.
+    /// An upper bound on the records' encoded size.
     pub(super) bytes: usize,
-    /// Whether this was the last of the batch.
+    /// Whether this is the batch's last part.
     pub(super) ends_batch: bool,
 }
 
-/// The bytes of the log do not say what a batch should, or more than can be handed out.
+/// A stored batch is corrupt, or has a record that is too large to return.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::grpc_records) enum Undecodable {
-    /// Its header.
+    /// The batch header is invalid.
     #[error(transparent)]
     Batch(#[from] batch::BatchError),
-    /// Its records.
+    /// The records cannot be decoded.
     #[error(transparent)]
     Records(#[from] WalkError),
-    /// One record that is sound.
+    /// A record is valid but too large.
     #[error("a record takes more than {RECORD_BYTES} bytes with its headers")]
     TooLarge,
 }
 
 impl Undecodable {
-    /// Whether the records are sound, and only too much.
+    /// Whether the cause is size rather than corruption.
     pub(super) fn is_too_large(&self) -> bool {
         matches!(
             self,
@@ -54,13 +54,13 @@ impl Undecodable {
     }
 }
 
-/// The records of a batch, one after the other, opened on the way.
+/// Iterates over a batch's records, decompressing as it goes.
 pub(in crate::grpc_records) type Walk = RecordWalk<BufReader<Box<dyn Read + Send>>>;
 
-/// The header of a batch, and a walk over its records; `None` where clients see none.
+/// Parses a batch's header and opens its records. The walk is `None` if the batch has no records for clients.
 pub(in crate::grpc_records) fn open_walk(batch: &Bytes) -> Result<(BatchHeader, Option<Walk>), Undecodable> {
     let header = BatchHeader::parse(batch)?;
-    // Clients never see control records; a batch that compaction has emptied has nothing to open.
+    // Clients never see control records, and a batch emptied by compaction has nothing to decompress.
     if header.is_control() || header.record_count == 0 {
         return Ok((header, None));
     }
@@ -70,24 +70,24 @@ pub(in crate::grpc_records) fn open_walk(batch: &Bytes) -> Result<(BatchHeader, 
     Ok((header, Some(walk.with_records_of(RECORD_BYTES as u64))))
 }
 
-/// A batch that is handed out part by part. It is opened once, and walked once, however many parts it has; of
-/// what it opens to, no more than a record is held.
+/// A batch that is returned in parts. It is decompressed and decoded once, however many parts it has. At most one
+/// decompressed record is buffered between parts.
 pub(super) struct OpenBatch {
     header: BatchHeader,
-    /// `None` where there is nothing (left) to walk.
+    /// `None` if no records are left.
     walk: Option<Walk>,
-    /// What comes before is not wanted.
+    /// Records before this offset are skipped.
     from: Offset,
-    /// The next record, which did not fit any more, and the bytes that it takes.
+    /// The record that did not fit in the previous part, and its size.
     waiting: Option<(FetchedRecord, usize)>,
-    /// Why it does not go on.
+    /// An error to return on the next call.
     failed: Option<Undecodable>,
-    /// Longer keys and values are cut.
+    /// The length at which keys and values are truncated.
     cut_to: Option<usize>,
 }
 
 impl OpenBatch {
-    /// The records of `batch` from offset `from` on.
+    /// Opens `batch`, starting at offset `from`.
     pub(super) fn new(batch: &Bytes, from: Offset, cut_to: Option<usize>) -> Result<Self, Undecodable> {
         let (header, walk) = open_walk(batch)?;
         Ok(Self {
@@ -100,7 +100,8 @@ impl OpenBatch {
         })
     }
 
-    /// The next records, as many as fit into `room` bytes; the first one anyway where it would be `alone`.
+    /// Returns the next records that fit in `room` bytes. If `alone` is set, the first record is returned even if it is
+    /// larger.
     pub(super) fn part(&mut self, room: usize, alone: bool) -> Result<Part, Undecodable> {
         let mut part = Part {
             records: Vec::new(),
@@ -130,7 +131,7 @@ impl OpenBatch {
                 }
                 Err(error) if part.records.is_empty() => return Err(error),
                 Err(error) => {
-                    // What comes before it is sound.
+                    // Return the valid records first, and the error on the next call.
                     self.failed = Some(error);
                     return Ok(part);
                 }
@@ -138,7 +139,7 @@ impl OpenBatch {
         }
     }
 
-    /// The next wanted record, and the bytes that it takes of a message.
+    /// The next record at or after `from`, and its size in a message.
     fn next_record(&mut self) -> Result<Option<(FetchedRecord, usize)>, Undecodable> {
         if let Some(waiting) = self.waiting.take() {
             return Ok(Some(waiting));
@@ -159,17 +160,17 @@ impl OpenBatch {
                 return Err(Undecodable::TooLarge);
             }
             let record = fetched(&self.header, &view, bytes, self.cut_to);
-            // The strings count as they are sent: what is no UTF-8 has grown.
+            // Use the encoded length, because strings grow when invalid UTF-8 is replaced.
             let taken = record.encoded_len() + FRAMING * (1 + record.headers.len());
             return Ok(Some((record, taken)));
         }
-        // Whatever the codec holds is not needed any more.
+        // Free the decompressor's buffers.
         self.walk = None;
         Ok(None)
     }
 }
 
-/// The time of a record, in ms since 1970.
+/// A record's timestamp, in milliseconds since the Unix epoch.
 pub(in crate::grpc_records) fn timestamp(header: &BatchHeader, view: &RecordView) -> i64 {
     match header.timestamp_type() {
         TimestampType::CreateTime => view.timestamp,
@@ -177,7 +178,8 @@ pub(in crate::grpc_records) fn timestamp(header: &BatchHeader, view: &RecordView
     }
 }
 
-/// The record that `view` saw in `bytes`, with no more than so many bytes of its key, its value, and its headers.
+/// Builds the record that `view` describes in `bytes`. Its key, its value and its headers are each limited to `cut_to`
+/// bytes.
 pub(in crate::grpc_records) fn fetched(
     header: &BatchHeader,
     view: &RecordView,
@@ -222,9 +224,9 @@ pub(in crate::grpc_records) fn fetched(
     }
 }
 
-/// Whether decoding a part of the batch takes no more than a moment.
+/// Whether the batch is cheap enough to decode inline.
 pub(super) fn is_brief(batch: &Bytes) -> bool {
-    /// Bytes that are walked and copied in well under a millisecond.
+    /// This many bytes are decoded and copied in well under a millisecond.
     const BRIEF: usize = 64 << 10;
     batch.len() <= BRIEF
         && BatchHeader::parse(batch)
@@ -256,7 +258,7 @@ mod tests {
             .into()
     }
 
-    /// The first part.
+    /// The batch's first part.
     fn part_of(batch: &Bytes, from: Offset, room: usize) -> Result<Part, Undecodable> {
         OpenBatch::new(batch, from, None)?.part(room, true)
     }

@@ -1,4 +1,4 @@
-//! Fetch: from a request to a stream whose offsets are known.
+//! The Fetch call: validates the request, resolves its start offsets and starts the stream.
 
 mod aborted;
 mod ahead;
@@ -30,14 +30,14 @@ pub(super) use ahead::ReadAhead;
 pub(super) use decode::{Undecodable, fetched, open_walk, timestamp};
 use reader::{Reader, Reading};
 
-/// Before leaders are asked again that could not say.
+/// The delay before retrying an offset lookup.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Bytes that are held for a stream where the client does not say.
+/// The default read-ahead of a stream, in bytes.
 const DEFAULT_BYTES: u32 = 1 << 20;
-/// However many it asks for.
+/// The maximum read-ahead that a client can request.
 const MOST_BYTES: u32 = 8 << 20;
 
-/// Where a stream begins in one partition.
+/// A stream's start position in one partition.
 #[derive(Clone, Copy)]
 enum Start {
     At(Offset),
@@ -45,7 +45,7 @@ enum Start {
 }
 
 impl RecordsService {
-    /// Answers once every partition's first offset is known; what comes out is the stream.
+    /// Returns the stream once every partition's start offset is known.
     pub(super) async fn begin_fetch(
         &self,
         request: Request<FetchRequest>,
@@ -73,7 +73,7 @@ impl RecordsService {
             ahead: self.ahead.clone(),
             deadline: of_client,
         };
-        // One message waits to be sent while the next is made.
+        // One message is queued while the next is built.
         let (out, stream) = mpsc::channel(1);
         let reader = Reader::new(service, reading, offsets, out);
         tokio::spawn(reader.run(self.stop.clone()));
@@ -103,7 +103,7 @@ pub(super) fn topic_to_read<'a>(view: &'a View, name: &str) -> Result<Allowed<'a
         })
 }
 
-/// The offsets that the starts mean, as the partitions' leaders know them.
+/// Resolves start positions to offsets at the partitions' leaders.
 async fn resolve(
     service: &Service,
     topic: &str,
@@ -128,8 +128,8 @@ async fn resolve(
             }
         }
     }
-    // Where no record is as late as a timestamp, the stream begins at the end. The end is looked up first: afterwards it
-    // could lie past records that have become visible since the search.
+    // If no record is at or after a timestamp, the stream starts at the end. Look up the end first. Afterwards it could
+    // lie past records that became visible since the search.
     let by_time = queries
         .iter()
         .filter(|query| matches!(query.at, Some(At::TimestampMs(_))));
@@ -144,7 +144,7 @@ async fn resolve(
     Ok(known)
 }
 
-/// Asks the leaders until all have answered, or `deadline`.
+/// Looks up offsets, retrying until every leader has responded or `deadline` passes.
 pub(super) async fn find(
     service: &Service,
     queries: Vec<OffsetQuery>,
@@ -173,13 +173,13 @@ pub(super) async fn find(
     }
 }
 
-/// Whether the leader may know it in a moment. That a topic is not there is for good.
+/// Whether the error is temporary. An unknown topic or partition is treated as permanent.
 fn is_for_now(error: &KafkaError) -> bool {
     let code = code_of(error);
     code.is_retriable() && code != ErrorCode::UnknownTopicOrPartition
 }
 
-/// Which partitions are read, and from where; refused where the request contradicts itself or the topic.
+/// The partitions to read and their start positions. Rejects unknown and duplicate partitions.
 fn starts(request: &FetchRequest, topic: &Topic) -> Result<Vec<(PartitionIndex, Start)>, Status> {
     use fetch_partition::Start as OfPartition;
     use fetch_request::Start as OfRequest;

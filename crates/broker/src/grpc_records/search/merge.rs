@@ -1,4 +1,4 @@
-//! What a round found in several partitions, as one list.
+//! Merges one search round's matches from several partitions into one list.
 
 use std::collections::VecDeque;
 
@@ -6,19 +6,19 @@ use protocol::grpc::v1::FetchedRecord;
 
 use super::ranges::{Order, Range};
 
-/// What was found in one partition.
+/// The matches in one partition.
 #[derive(Debug)]
 pub(super) struct Found {
-    /// What was left of the partition before.
+    /// The partition's unsearched range before this round.
     pub(super) left: Range,
-    /// What of it was looked at.
+    /// The range that this round searched.
     pub(super) part: Range,
-    /// In the order wanted.
+    /// The matches, in the requested order.
     pub(super) records: VecDeque<FetchedRecord>,
 }
 
-/// Records in the order of their times, those of one partition always in the order of their offsets; `wanted` at most.
-/// Then what is left of each partition.
+/// Merges up to `wanted` records by timestamp, keeping each partition's records in offset order. Also returns each
+/// partition's remaining range.
 pub(super) fn merge(
     order: Order,
     mut found: Vec<Found>,
@@ -29,7 +29,7 @@ pub(super) fn merge(
         let next = found.iter_mut().filter(|found| !found.records.is_empty());
         let time = |found: &&mut Found| found.records.front().map_or(0, |record| record.timestamp_ms);
         let next = match order {
-            // Of equals, the first in both.
+            // In both orders, the first partition wins a tie.
             Order::NewestFirst => next.min_by_key(|found| std::cmp::Reverse(time(found))),
             Order::OldestFirst => next.min_by_key(time),
         };

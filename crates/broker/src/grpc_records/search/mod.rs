@@ -1,9 +1,8 @@
-//! Search: looks through a topic for records, a stretch of each partition at a time, and tells what it found and how far
-//! it is.
+//! The Search call: scans a topic for matching records, and streams the matches and its progress.
 //!
-//! A round looks at the next stretch of every partition and sends what is there in the order of time. So the newest records
-//! of a topic come at once, however large it is, and whoever goes on later begins where the last round ended. Nothing is
-//! done ahead of the client: a round begins when the answer of the one before has been taken.
+//! Each round scans the next range of every partition and sends the matches in timestamp order. A topic's newest
+//! records therefore arrive immediately, however large it is, and a client can resume where the last round ended. There
+//! is no read-ahead: a round starts when the client has accepted the previous response.
 
 mod merge;
 mod ranges;
@@ -39,30 +38,30 @@ use merge::{Found, merge};
 use ranges::{Order, Pace, Range};
 use scan::{Cost, Gathered, Wanted};
 
-/// Records that are found where the client does not say, and however many it asks for.
+/// The default and maximum number of records to return.
 const RECORDS: (u32, u32) = (50, 1000);
-/// Where keys and values are cut.
+/// The default and maximum length at which keys and values are truncated.
 const CUT_TO: (u32, u32) = (4096, 1 << 20);
-/// What one call reads at most, and how long it takes.
+/// The maximum bytes read and the maximum duration of one call.
 const BUDGET: (u64, Duration) = (1 << 30, Duration::from_secs(60));
-/// Offsets that the first round looks at in each partition where not every record is wanted.
+/// The number of offsets per partition that the first round of a filtered search scans.
 const FIRST_LOOK: i64 = 1000;
-/// Rounds that a broker works on at a time, over all searches.
+/// The maximum number of concurrent rounds on a broker, across all searches.
 const ROUNDS: usize = 4;
-/// Partitions that a round looks at side by side.
+/// The number of partitions that a round scans concurrently.
 const SIDE_BY_SIDE: usize = 4;
-/// Bytes of one read; a larger batch is read all the same.
+/// The size limit of one read. A larger batch is still read.
 const READ_BYTES: usize = 1 << 20;
-/// Bytes of what a round has found: beyond, the next one finds the rest.
+/// The maximum bytes of matches in one round. The rest are found by the next round.
 const FOUND_BYTES: usize = 32 << 20;
-/// Bytes of records in one answer, unless a single one is larger.
+/// The maximum bytes of records in one response, unless a single record is larger.
 const ANSWER_BYTES: usize = 1 << 20;
 
-/// What all searches of a broker share. A clone is the same.
+/// The limits shared by all searches on a broker. Clones share them.
 #[derive(Clone, Debug)]
 pub(super) struct Searches {
     rounds: Arc<Semaphore>,
-    /// Half of the processors: producers and consumers have the others.
+    /// Limits scanning to half of the CPUs, leaving the rest for producers and consumers.
     looking: Arc<Semaphore>,
 }
 
@@ -76,7 +75,7 @@ impl Searches {
     }
 }
 
-/// One call.
+/// The state of one search.
 struct Search {
     service: Service,
     searches: Searches,
@@ -91,7 +90,7 @@ struct Search {
 }
 
 impl RecordsService {
-    /// Answers once it is known what there is to look at.
+    /// Returns the stream once the offset ranges to search are known.
     pub(super) async fn begin_search(
         &self,
         request: Request<SearchRequest>,
@@ -121,7 +120,7 @@ impl RecordsService {
             order,
             from_ms: request.from_timestamp_ms.unwrap_or(i64::MIN),
             until_ms: request.until_timestamp_ms.unwrap_or(i64::MAX),
-            // Each partition holds a record at least.
+            // Each partition buffers at least one record, so this bounds the total.
             cut_to: cut_to.min(FOUND_BYTES / left.len().max(1)),
         };
         let search = Search {
@@ -146,7 +145,7 @@ impl RecordsService {
 }
 
 impl Search {
-    /// Until it is over, nobody listens, or the broker stops.
+    /// Runs until the search ends, the client disconnects or the broker stops.
     async fn run(mut self, out: mpsc::Sender<Result<SearchResponse, Status>>, stop: CancellationToken) {
         let failure = tokio::select! {
             () = out.closed() => return,
@@ -156,7 +155,7 @@ impl Search {
                 Err(failure) => failure,
             },
         };
-        // Whoever has left misses nothing.
+        // The client may already have disconnected.
         let _ = out.send(Err(failure)).await;
     }
 
@@ -180,7 +179,7 @@ impl Search {
         }
     }
 
-    /// Looks at the next stretch of each partition.
+    /// Scans the next range of each partition.
     async fn round(&mut self) -> Result<(Vec<FoundRecord>, SearchEnd), Status> {
         self.service.wait_for_quota(QuotaKey::ConsumerByteRate).await;
         // The semaphore is never closed.
@@ -231,7 +230,7 @@ impl Search {
         let tp = TopicPartition::new(self.topic, left.partition);
         let mut reached = i64::MIN;
         while let Some(next) = gathered.next(reached) {
-            // Rights may go while a search runs, and so may the topic.
+            // ACLs can change and the topic can be deleted while a search runs.
             let view = self.service.known_view()?;
             let topic = view.topic(&TopicRef::Id(self.topic), Operation::Read);
             let grant = topic
@@ -245,7 +244,7 @@ impl Search {
             };
             let read = match leaders::read(&self.service, grant, read).await {
                 Ok(read) => read,
-                // Retention was faster.
+                // Retention has deleted these offsets in the meantime.
                 Err(ErrorCode::OffsetOutOfRange) => match self.first_offset(&view, tp).await? {
                     first if first > next => {
                         reached = first;
@@ -302,7 +301,7 @@ impl Search {
     }
 }
 
-/// What the request means by its ranges and times, as the partitions' leaders know it.
+/// Resolves the request's ranges and timestamps to offset ranges at the partitions' leaders.
 async fn find_ranges(
     service: &Service,
     request: &SearchRequest,
@@ -361,7 +360,7 @@ async fn find_ranges(
             offset(known.get(1)).unwrap_or(0),
         );
         let mut by_time = known.iter().skip(2);
-        // Where no record is that late, everything comes before.
+        // If no record is at or after the timestamp, use the end offset.
         let mut at = |time: Option<i64>, otherwise| match time {
             Some(_) => offset(by_time.next()).unwrap_or(end),
             None => otherwise,
@@ -376,7 +375,7 @@ async fn find_ranges(
     Ok(ranges.filter(|range| range.offsets() > 0).collect())
 }
 
-/// Records in as many answers as they need; one at least.
+/// Splits records into size-limited responses. Always returns at least one.
 fn answers(records: Vec<FoundRecord>) -> Vec<SearchResponse> {
     let mut answers = vec![SearchResponse::default()];
     let mut bytes = 0;

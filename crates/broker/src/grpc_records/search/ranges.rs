@@ -1,16 +1,16 @@
-//! What of a topic is still to be looked at, in which order, and how much at a time.
+//! The offset ranges that remain to be searched, their order, and the size of each round.
 
 use protocol::PartitionIndex;
 use protocol::grpc::v1::SearchRange;
 
-/// In which order records are wanted.
+/// The order in which records are returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
     NewestFirst,
     OldestFirst,
 }
 
-/// Offsets of one partition, from the first to before the last.
+/// A half-open offset range in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Range {
     pub(super) partition: PartitionIndex,
@@ -23,7 +23,7 @@ impl Range {
         u64::try_from(self.until.saturating_sub(self.from)).unwrap_or(0)
     }
 
-    /// So many offsets of it, from the end where records are wanted first.
+    /// The next `offsets` offsets to search, taken from the end that `order` starts at.
     pub(super) fn next_part(self, order: Order, offsets: i64) -> Self {
         match order {
             Order::NewestFirst => Self {
@@ -37,7 +37,7 @@ impl Range {
         }
     }
 
-    /// What is left of it after a part that was next.
+    /// The range that remains after `part` was searched.
     pub(super) fn after(self, order: Order, part: Self) -> Self {
         match order {
             Order::NewestFirst => Self {
@@ -51,7 +51,7 @@ impl Range {
         }
     }
 
-    /// What is left of it where a record of this offset comes next.
+    /// The range that remains if the search resumes at `offset`.
     pub(super) fn resuming_at(self, order: Order, offset: i64) -> Self {
         match order {
             Order::NewestFirst => Self {
@@ -73,12 +73,12 @@ impl From<Range> for SearchRange {
     }
 }
 
-/// Bytes that a round reads, about.
+/// The approximate number of bytes that a round should read.
 const ROUND_BYTES: f64 = (16 << 20) as f64;
-/// By how much a round may be larger than the one before: one read tells little of the next.
+/// The maximum growth factor between rounds, because one read predicts the next poorly.
 const GROWTH: i64 = 8;
 
-/// How many offsets of each partition a round looks at, by what those before have cost.
+/// The number of offsets per partition that a round scans, adapted to the cost of earlier rounds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace(i64);
 
@@ -91,7 +91,7 @@ impl Pace {
         self.0
     }
 
-    /// After a round that has read batches of so many bytes and offsets; so many partitions are left.
+    /// The pace after a round that read `bytes` bytes for `offsets` offsets, with `partitions` partitions remaining.
     pub(super) fn after(self, bytes: u64, offsets: u64, partitions: usize) -> Self {
         let most = self.0.saturating_mul(GROWTH);
         if bytes == 0 || offsets == 0 {

@@ -1,4 +1,4 @@
-//! Looks through the batches of a part of a partition.
+//! Scans the batches in one offset range for matching records.
 
 use std::collections::VecDeque;
 
@@ -11,38 +11,38 @@ use super::super::fetch::{Aborted, Undecodable, fetched, open_walk};
 use super::ranges::{Order, Range};
 use crate::record_filter::{Candidate, RecordFilter};
 
-/// What is looked for.
+/// The search criteria.
 #[derive(Debug)]
 pub(super) struct Wanted {
     pub(super) filter: RecordFilter,
     pub(super) order: Order,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub(super) from_ms: i64,
     pub(super) until_ms: i64,
-    /// Longer keys and values are cut.
+    /// The length at which keys and values are truncated.
     pub(super) cut_to: usize,
 }
 
-/// What a part of a partition holds of what is looked for.
+/// The matches collected from one offset range.
 #[derive(Debug)]
 pub(super) struct Gathered {
     order: Order,
-    /// What is left to look at, or was.
+    /// The range to scan. It shrinks if there are too many matches.
     part: Range,
-    /// So many records at most, and bytes of them.
+    /// The maximum number of records and bytes to keep.
     most: (usize, usize),
-    /// By offset.
+    /// The matches, in offset order.
     records: VecDeque<FetchedRecord>,
     bytes: usize,
     pub(super) cost: Cost,
 }
 
-/// What was read.
+/// The amount of data that was read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cost {
     pub(super) bytes: u64,
     pub(super) offsets: u64,
-    /// Batches that are damaged, or have a record that is too large.
+    /// The number of batches that are corrupt or have an oversized record.
     pub(super) unreadable: u64,
 }
 
@@ -58,12 +58,12 @@ impl Gathered {
         }
     }
 
-    /// The next offset to read; `None`: everything was looked at.
+    /// The next offset to read, or `None` if the range is finished.
     pub(super) fn next(&self, reached: i64) -> Option<i64> {
         (reached < self.part.until).then_some(reached.max(self.part.from))
     }
 
-    /// What was looked at, and what was found, in the order wanted.
+    /// The scanned range and its matches, in the requested order.
     pub(super) fn into_found(self) -> (Range, VecDeque<FetchedRecord>) {
         let records = match self.order {
             Order::NewestFirst => self.records.into_iter().rev().collect(),
@@ -72,7 +72,7 @@ impl Gathered {
         (self.part, records)
     }
 
-    /// Keeps a record. Where that is too many, the part ends: before those that are wanted last.
+    /// Adds a match. At the limit, the range shrinks to exclude the records that come last in the requested order.
     fn keep(&mut self, record: FetchedRecord) {
         let size = |record: &FetchedRecord| {
             let headers = record.headers.iter();
@@ -99,7 +99,7 @@ impl Gathered {
         }
     }
 
-    /// Looks through what was read; says which offset comes next. An error: the log's framing is damaged.
+    /// Scans fetched batches and returns the next offset. Fails if the batch framing is corrupt.
     pub(super) fn look_through(&mut self, read: FetchedRecords, wanted: &Wanted) -> Result<i64, Undecodable> {
         let mut next = self.part.from;
         let mut aborted = Aborted::new(read.aborted);

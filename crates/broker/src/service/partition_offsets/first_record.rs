@@ -36,7 +36,7 @@ pub(super) async fn first_record(leader: &Partition, from: Offset) -> Result<Off
         };
         let fetched = leader.read(read).await?;
         if fetched.records.is_empty() {
-            // Compaction has removed everything up to the end of what this read may see.
+            // Compaction removed everything up to the end of the range visible to this read.
             next = if next < stable { stable } else { end };
             continue;
         }

@@ -1,13 +1,13 @@
-//! One stream of records: reads from whoever leads, and sends what the client takes.
+//! One fetch stream. It polls the partitions' leaders and sends records as fast as the client accepts them.
 //!
 //! ```text
-//!   idle ──▶ polled at its leader ──▶ its records are sent ──▶ idle
-//!    ▲                │ the leader has changed, does not answer, refuses: a moment later
-//!    └────────────────┘
+//! idle ──▶ polled at its leader ──▶ its records are sent ──▶ idle
+//!   ▲                │ leader change, no response or retriable error: retry after a delay
+//!   └────────────────┘
 //! ```
-//! A partition's next offset moves only when its records are handed to the stream, and it is in one poll at a
-//! time: so nothing is repeated or left out, whoever leads. While the client does not read, nothing is
-//! polled, and soon nothing is held: what it has not taken is read again.
+//! A partition's next offset advances only when its records are handed to the stream, and a partition is in at most one
+//! poll. Records are therefore never repeated or skipped, even across leader changes. If the client stops reading,
+//! polling stops and the buffered records are soon dropped. They are fetched again when it resumes.
 
 mod sending;
 
@@ -39,37 +39,37 @@ use crate::service::{Grant, Service};
 
 /// How long a leader waits for the first record.
 const WAIT: Duration = Duration::from_secs(1);
-/// Before a partition is tried again whose leader refused.
+/// The delay before retrying a partition after an error from its leader.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Before a partition is tried again that had nothing, while others wait for their turn to hold something.
+/// The delay before polling an empty partition again while other streams wait for read-ahead memory.
 const TURN: Duration = Duration::from_millis(250);
-/// Polls at one leader at a time: a partition that has just come to it need not wait for those that were
-/// there before.
+/// The maximum number of concurrent polls per leader. It is above one so that a newly idle partition need not wait for
+/// a running long poll.
 const POLLS_PER_LEADER: usize = 2;
-/// For how long damaged records are asked for again: where there is another replica, it takes over.
+/// How long a read of corrupt records is retried. Another replica, if there is one, takes over in that time.
 const DAMAGED_FOR: Duration = Duration::from_secs(10);
 
-/// What a stream reads.
+/// The parameters of a stream.
 #[derive(Debug)]
 pub(super) struct Reading {
     pub(super) topic: TopicId,
     pub(super) name: TopicName,
-    /// Why it may be read; asked for anew with every change of the cluster.
+    /// The authorization to read the topic. It is checked again on every metadata change.
     pub(super) grant: Grant,
-    /// Whether partitions are read that the topic gets later.
+    /// Whether to also read partitions that are added later.
     pub(super) new_partitions: bool,
     pub(super) stop_at_end: bool,
     pub(super) isolation: Isolation,
     /// Bytes that are read ahead of the client at each leader.
     pub(super) max_bytes: usize,
-    /// Longer keys and values are cut.
+    /// The length at which keys and values are truncated.
     pub(super) cut_to: Option<usize>,
     pub(super) ahead: ReadAhead,
-    /// The client's own.
+    /// The client's deadline.
     pub(super) deadline: Option<Instant>,
 }
 
-/// How far one partition was sent.
+/// The stream's position in one partition.
 #[derive(Debug)]
 struct Cursor {
     next: Offset,
@@ -77,19 +77,19 @@ struct Cursor {
     epoch: Option<LeaderEpoch>,
     /// Where to stop, once that is known.
     end: Option<Offset>,
-    /// Not to be polled before.
+    /// The earliest time for the next poll.
     not_before: Option<Instant>,
     damaged_since: Option<Instant>,
 }
 
-/// What one poll brought.
+/// The result of one poll.
 struct Polled {
     leader: BrokerId,
     partitions: Vec<PartitionIndex>,
     found: Vec<Result<FetchedRecords, ErrorCode>>,
-    /// As much as was found, until it is handed out.
+    /// The memory reservation for the records, held until they are sent.
     held: Held,
-    /// How much that is, in bytes.
+    /// The size of the records in bytes.
     bytes: usize,
 }
 
@@ -97,16 +97,16 @@ struct Polled {
 pub(super) struct Reader {
     service: Service,
     reading: Reading,
-    /// Of every partition that is not at its end.
+    /// The positions of the partitions that have not reached their end.
     cursors: BTreeMap<PartitionIndex, Cursor>,
-    /// Partitions that are in no poll: those that had nothing come first.
+    /// The partitions that are not being polled. Those that returned no records come first.
     idle: VecDeque<PartitionIndex>,
-    /// Each a task of its own: what a client does not read must not stay in a connection that all share.
+    /// Each poll is its own task, so that a slow client cannot leave data unread on a shared peer connection.
     polls: FuturesUnordered<AbortOnDropHandle<Polled>>,
     polls_at: HashMap<BrokerId, usize>,
-    /// What a poll brings at most, as far as is known: one batch may be larger than what is asked for.
+    /// The largest poll result expected so far. A single batch may exceed the requested size.
     largest_poll: usize,
-    /// Partitions that the topic had when it was last looked at.
+    /// The topic's partition count when it was last checked.
     seen: usize,
     out: mpsc::Sender<Result<FetchResponse, Status>>,
 }
@@ -148,7 +148,7 @@ impl Reader {
         self.idle.push_back(partition);
     }
 
-    /// Runs until the stream's end, or until the client is gone.
+    /// Runs until the stream ends or the client disconnects.
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let out = self.out.clone();
         let deadline = self.reading.deadline;
@@ -159,7 +159,7 @@ impl Reader {
             () = reached(deadline) => Err(Status::deadline_exceeded("the call's deadline has passed")),
         };
         if let Err(status) = ended {
-            // A client that is gone needs no reason.
+            // The client may already have disconnected.
             let _ = out.send(Err(status)).await;
         }
     }
@@ -178,7 +178,7 @@ impl Reader {
                 Some(polled) = self.polls.next() => match polled {
                     Ok(polled) => if let Some(stalled) = self.take(polled).await? {
                         self.let_go(stalled);
-                        // The client has taken what waits.
+                        // Wait until the client has taken the queued message.
                         let room = self.out.reserve().await;
                         room.map_err(|_| Status::cancelled("the client is gone"))?;
                     },
@@ -192,8 +192,8 @@ impl Reader {
         }
     }
 
-    /// Gives back everything that is held for a client that does not read, and whatever is being polled;
-    /// `partition` comes last when it goes on.
+    /// Cancels all polls and frees their memory, because the client has stopped reading. `partition` is polled last
+    /// when the stream resumes.
     fn let_go(&mut self, partition: PartitionIndex) {
         self.polls.clear();
         self.polls_at.clear();
@@ -202,7 +202,7 @@ impl Reader {
         self.idle = first.into_iter().chain(last).collect();
     }
 
-    /// Rights may go while a stream runs.
+    /// Checks authorization again, because ACLs can change while a stream runs.
     fn still_allowed(&mut self, image: &Arc<ClusterImage>) -> Result<(), Status> {
         let view = self.service.view_of(Arc::clone(image));
         let name = self.reading.name.as_str();
@@ -218,7 +218,7 @@ impl Reader {
         }
     }
 
-    /// Sees whether the topic is still there, and whether it has grown.
+    /// Fails if the topic was deleted, and adds any new partitions.
     fn look_at(&mut self, image: &ClusterImage) -> Result<(), Status> {
         let Some(topic) = image.topics.get(&self.reading.topic) else {
             let name = &self.reading.name;
@@ -238,7 +238,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Begins polls for what is idle. Returns when something is due that is not yet.
+    /// Starts polls for idle partitions. Returns the time at which the next delayed partition is due.
     fn poll_idle(&mut self, image: &Arc<ClusterImage>) -> Option<Instant> {
         let now = Instant::now();
         let mut later = None;
@@ -253,7 +253,7 @@ impl Reader {
             let known = image
                 .partition(tp)
                 .and_then(|known| Some((known.leader?, known.leader_epoch)));
-            // Without a leader there is nothing to do until there is another image.
+            // A leaderless partition waits for the next metadata change.
             let Some((leader, epoch)) = known else { return true };
             if self.polls_at.get(&leader).copied().unwrap_or(0) >= POLLS_PER_LEADER {
                 return true;
@@ -296,11 +296,11 @@ impl Reader {
         let poll = async move {
             service.wait_for_quota(QuotaKey::ConsumerByteRate).await;
             let mut held = ahead.take(at_most).await;
-            // While others wait for their turn, what is not there is not waited for.
+            // Do not long-poll while other streams wait for read-ahead memory.
             limits.wait_until = (!held.waited).then(|| Instant::now() + WAIT);
             let found = tokio::select! {
                 found = service.read_at(grant, leader, &reads, limits) => found,
-                // It may hang at a broker that does not lead any more.
+                // The read may hang on a former leader.
                 () = replaced(images, topic, &partitions) => {
                     vec![Err(ErrorCode::NotLeaderOrFollower); reads.len()]
                 }
@@ -318,14 +318,14 @@ impl Reader {
         AbortOnDropHandle::new(tokio::spawn(poll))
     }
 
-    /// Sends what a poll brought, up to the partition at which the client stopped to read, if it did.
+    /// Sends a poll's records. If the client stops reading, returns the partition at which it stopped.
     async fn take(&mut self, polled: Polled) -> Result<Option<PartitionIndex>, Status> {
         self.largest_poll = self.largest_poll.max(polled.bytes);
         if let Some(polls) = self.polls_at.get_mut(&polled.leader) {
             *polls -= 1;
         }
         for (partition, found) in polled.partitions.into_iter().zip(polled.found) {
-            // A partition is in one poll at a time, and leaves the cursors only here.
+            // A partition is in at most one poll, and its cursor is removed only here.
             let Some(mut cursor) = self.cursors.remove(&partition) else {
                 continue;
             };
@@ -356,7 +356,7 @@ impl Reader {
         Ok(None)
     }
 
-    /// Decides whether a partition that could not be read is tried again.
+    /// Schedules a retry after a read error, or fails the stream.
     fn failed(&self, partition: PartitionIndex, cursor: &mut Cursor, error: ErrorCode) -> Result<(), Status> {
         let now = Instant::now();
         let damaged = error == ErrorCode::CorruptMessage
@@ -376,7 +376,7 @@ impl Reader {
     }
 }
 
-/// Waits for a moment that may never come.
+/// Sleeps until `moment`, or forever if it is `None`.
 async fn reached(moment: Option<Instant>) {
     match moment {
         Some(moment) => sleep_until(moment).await,
@@ -384,7 +384,7 @@ async fn reached(moment: Option<Instant>) {
     }
 }
 
-/// Waits until one of the partitions has another leader than in these epochs, or is gone.
+/// Waits until one of the partitions has a different leader epoch or is deleted.
 async fn replaced(
     mut images: watch::Receiver<Arc<ClusterImage>>,
     topic: TopicId,
@@ -398,7 +398,7 @@ async fn replaced(
         })
     };
     if images.wait_for(other).await.is_err() {
-        // The store is gone, and with it this broker.
+        // The image store was dropped, so the broker is shutting down.
         std::future::pending::<()>().await;
     }
 }

@@ -1,5 +1,5 @@
-//! What a poll found of a partition, on its way to the client: decoded message by message, with the partition's
-//! next offset, which moves on with each message that the client has room for.
+//! Decodes a partition's polled records and sends them to the client, one message at a time. The partition's next
+//! offset advances with each message that the client accepts.
 
 use std::time::Duration;
 
@@ -18,11 +18,11 @@ use super::{Cursor, Reader};
 
 /// Bytes of records that go into one message, unless a single record is larger.
 const MESSAGE_BYTES: usize = 1 << 20;
-/// For how long a client may leave a message waiting, and what was read behind it be held.
+/// How long to wait for the client to accept a message before the buffered records are dropped.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 impl Reader {
-    /// Sends what was found of a partition. False: the client did not take all of it.
+    /// Sends a partition's fetched records. Returns false if the client did not accept all of them.
     pub(super) async fn send(
         &self,
         partition: PartitionIndex,
@@ -93,7 +93,7 @@ impl Reader {
                 (bytes, told) = (0, (cursor.next, cursor.epoch));
             }
         }
-        // Without records, where compaction left none, the offset is still news.
+        // Report the new offset even if compaction left no records.
         if cursor.next > told.0 && !self.hand_out(partition, cursor, end, message).await? {
             (cursor.next, cursor.epoch) = told;
             return Ok(false);
@@ -104,7 +104,7 @@ impl Reader {
         }
     }
 
-    /// The next part of a batch, which is `open` where it has begun.
+    /// Decodes the next part of a batch. `open` is the state from the previous part, if any.
     async fn decode(
         &self,
         batch: &Bytes,
@@ -129,7 +129,7 @@ impl Reader {
         self.reading.ahead.decoding.beside(work).await
     }
 
-    /// Waits until the client has room for the message; false where it does not come to have it.
+    /// Sends a message once the client has room for it. Returns false on timeout.
     async fn hand_out(
         &self,
         partition: PartitionIndex,
