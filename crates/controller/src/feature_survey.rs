@@ -1,4 +1,4 @@
-//! Asks every broker and controller which feature levels its binary knows.
+//! Asks every broker and controller which feature levels it supports.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use crate::decisions::{KnownLevels, Survey};
 use crate::identity::NodeIdentity;
 use crate::raft::QuorumView;
 
-/// A node that takes longer counts as one that does not answer.
+/// A node that takes longer to respond counts as down.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The answers of all, this node's own included.
+/// Returns every node's response, including this node's.
 pub(crate) async fn ask_everybody(
     identity: &NodeIdentity,
     image: &ClusterImage,

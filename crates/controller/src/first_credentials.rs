@@ -1,9 +1,9 @@
-//! The first users of a cluster. `ottla format --add-scram` leaves them beside the metadata log of each controller, and
-//! whichever founds the cluster writes its own into the log, in the same entry as the cluster's name: there is no moment
-//! in which the cluster is there and nobody can log in.
+//! The initial users of a cluster. `ottla format --add-scram` stores them next to each controller's metadata log. The
+//! controller that bootstraps the cluster writes its copy to the log in the same entry as the cluster id, so the
+//! cluster never exists without a user who can log in.
 //!
-//! The file can be read by its owner alone and is gone once the cluster is founded. It has an effect at no other time, so
-//! that a copy that was kept cannot bring a removed user back.
+//! Only its owner can read the file, and it is deleted once the cluster is bootstrapped. It has no effect after that,
+//! so a leftover copy cannot restore a deleted user.
 
 use std::fmt;
 use std::io;
@@ -20,23 +20,23 @@ use tokio::sync::watch;
 /// The file's name within the directory of the metadata log.
 pub const FILE_NAME: &str = "first-credentials";
 
-/// What users log in with before anybody could have been added.
+/// The SCRAM credentials that a new cluster starts with.
 #[derive(Clone, Default)]
 pub struct FirstCredentials(Vec<MetadataRecord>);
 
-/// The file is there, and cannot be used.
+/// Why an existing credentials file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum FirstCredentialsError {
-    /// The system refuses.
+    /// The file cannot be read.
     #[error("cannot read {}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
-    /// Somebody else wrote it, or a newer version.
+    /// The file is damaged, or was written by another program or a newer version.
     #[error(
         "{} was not written by `ottla format --add-scram` of this version: remove it and format again",
         path.display()
@@ -48,7 +48,7 @@ pub enum FirstCredentialsError {
 }
 
 impl FirstCredentials {
-    /// Of these users.
+    /// Collects the given users' credentials.
     pub fn new<'a>(
         credentials: impl IntoIterator<Item = (&'a str, ScramMechanism, &'a ScramCredential)>,
     ) -> Self {
@@ -59,13 +59,13 @@ impl FirstCredentials {
         Self(records.collect())
     }
 
-    /// Leaves them in a formatted directory, for a controller that starts there.
+    /// Stores the credentials in a formatted directory, for the controller that will start there.
     pub fn store(&self, dir: &Path) -> io::Result<()> {
         let entry = records::entry(ClaimId::ZERO, self.0.clone());
         storage::write_for_owner(&dir.join(FILE_NAME), &entry.encode_to_vec())
     }
 
-    /// Reads what was left in a directory; nothing where there is no file.
+    /// Loads the credentials from a directory. They are empty if there is no file.
     pub(crate) fn load(dir: &Path) -> Result<Self, FirstCredentialsError> {
         let path = dir.join(FILE_NAME);
         let bytes = match storage::read_if_present(&path) {
@@ -85,7 +85,7 @@ impl FirstCredentials {
             .ok_or(FirstCredentialsError::Malformed { path })
     }
 
-    /// What the first entry of the log has beside the cluster's name.
+    /// The records to write together with the cluster id.
     pub(crate) fn records(&self) -> &[MetadataRecord] {
         &self.0
     }
@@ -97,7 +97,7 @@ impl FirstCredentials {
         })
     }
 
-    /// Removes the file once the cluster is founded, by whichever controller.
+    /// Deletes the file once any controller has bootstrapped the cluster.
     pub(crate) async fn forget_once_founded(
         self,
         dir: PathBuf,
@@ -135,7 +135,7 @@ impl FirstCredentials {
     }
 }
 
-/// Says how many there are: what they are is secret.
+/// Shows only the count, because the credentials are secret.
 impl fmt::Debug for FirstCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "FirstCredentials({})", self.0.len())

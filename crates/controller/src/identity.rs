@@ -1,4 +1,5 @@
-//! Who this controller is, as every internal conversation begins; and whether a peer's greeting fits.
+//! This controller's identity, which it sends in the hello of every internal call, and the validation of a peer's
+//! hello.
 
 use protocol::grpc::v1::InternalHello;
 use protocol::hello::{HelloMismatch, LocalNode};
@@ -16,20 +17,20 @@ pub struct NodeIdentity {
     pub directory_id: DirectoryId,
     /// This run of the process.
     pub incarnation: IncarnationId,
-    /// The way to other nodes.
+    /// Opens connections to other nodes.
     pub dialer: Dialer,
 }
 
-/// A peer that this controller must not talk to, and why.
+/// Why a peer's hello is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HandshakeError {
-    /// The message came without a greeting.
+    /// The message has no hello.
     #[error("the message carries no hello: an internal conversation begins with one")]
     Missing,
-    /// The greeting does not fit.
+    /// The hello does not match this node.
     #[error(transparent)]
     Mismatch(#[from] HelloMismatch),
-    /// The greeting is another node's than the certificate.
+    /// The hello and the certificate name different nodes.
     #[error(transparent)]
     NodeIdMismatch(#[from] NodeIdMismatch),
     /// A node that claims this controller's own id.
@@ -40,51 +41,53 @@ pub enum HandshakeError {
     /// One of the ids is not sixteen bytes.
     #[error("node {0} presents an id that is not 16 bytes long")]
     MalformedId(BrokerId),
-    /// A controller whose vote is held by another directory.
+    /// The caller runs on a different directory from the one that holds its vote.
     #[error(
         "controller {caller} calls from directory {found}, and its vote is held by directory {expected}: mount the \
          disk whose meta.properties names it, and start controller {caller} on it"
     )]
     OtherDirectory {
-        /// Who calls.
+        /// The calling controller.
         caller: BrokerId,
         /// The directory that it runs on.
         found: DirectoryId,
-        /// The one that its vote was pinned to.
+        /// The directory that holds its vote.
         expected: DirectoryId,
     },
-    /// A message to the member of the quorum that had this controller's id on another disk.
+    /// The message is addressed to an earlier quorum member that had this controller's id and a different disk.
     #[error(
         "controller {caller} knows another disk as controller {own}: this one, directory {directory}, has no vote in its \
          quorum"
     )]
     OtherMember {
-        /// Who calls.
+        /// The calling controller.
         caller: BrokerId,
-        /// Who we are.
+        /// This controller's id.
         own: BrokerId,
-        /// The directory that we run on.
+        /// This controller's directory.
         directory: DirectoryId,
     },
-    /// This controller is blank, and the caller does not know its directory: it may have forgotten a vote.
+    /// This controller has no vote or log, and the caller does not know its directory, so it may have lost an earlier
+    /// vote.
     #[error(
         "controller {own} is blank, and controller {caller} does not know its directory {directory}: if controller \
          {own} has run before, mount the disk that it ran on"
     )]
     Blank {
-        /// Who calls.
+        /// The calling controller.
         caller: BrokerId,
-        /// Who we are.
+        /// This controller's id.
         own: BrokerId,
-        /// The directory that we run on.
+        /// This controller's directory.
         directory: DirectoryId,
     },
-    /// A controller that would misread the metadata log, and lead by what it read.
+    /// The caller does not support a finalized feature level, so it would misread the metadata log and could lead with
+    /// wrong metadata.
     #[error("controller {caller} cannot take part: {why}")]
     FeatureLevel {
-        /// Who calls.
+        /// The calling controller.
         caller: BrokerId,
-        /// Which level it does not know, and what to do.
+        /// The level that it does not support, and what to do.
         why: String,
     },
 }
@@ -98,24 +101,24 @@ impl From<HandshakeError> for tonic::Status {
     }
 }
 
-/// A peer whose greeting fits.
+/// A peer whose hello is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Peer {
     /// Its `node.id`.
     pub node_id: BrokerId,
     /// Its directory.
     pub directory_id: DirectoryId,
-    /// Its run.
+    /// The id of its current process.
     pub incarnation: IncarnationId,
 }
 
 impl NodeIdentity {
-    /// The greeting for a peer; `expected` is whom this controller believes to reach.
+    /// Builds the hello for a peer. `expected` is the node that this controller expects to reach.
     pub fn hello(&self, expected: Option<BrokerId>) -> InternalHello {
         self.local().hello(expected)
     }
 
-    /// Checks a greeting that arrived. A broker that has never met its quorum names no cluster yet.
+    /// Validates a received hello. A broker that has never reached its quorum sends no cluster id, which is allowed.
     pub fn check(&self, hello: Option<&InternalHello>) -> Result<Peer, HandshakeError> {
         let hello = hello.ok_or(HandshakeError::Missing)?;
         check_caller(BrokerId(hello.node_id))?;
@@ -130,7 +133,7 @@ impl NodeIdentity {
         })
     }
 
-    /// Like [`NodeIdentity::check`], for peers that are other nodes for certain.
+    /// Like [`NodeIdentity::check`], but also rejects another process that has this controller's node id.
     pub fn check_other(&self, hello: Option<&InternalHello>) -> Result<Peer, HandshakeError> {
         let peer = self.check(hello)?;
         if peer.node_id == self.node_id && peer.incarnation != self.incarnation {

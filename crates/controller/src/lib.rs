@@ -1,15 +1,15 @@
-//! The controllers of an Ottla cluster: they keep the metadata log and decide what goes into it.
+//! The controllers of an Ottla cluster, which replicate the metadata log and decide what is written to it.
 //!
-//! **Owns** Raft over `__cluster_metadata-0` (every type of the consensus library stays in `raft`), the
-//! pure [`decisions`] on brokers, topics, partitions and configuration, the one event loop in which the
-//! active controller takes them, the sessions of brokers, and the services on the internal port.
+//! **Owns** Raft over `__cluster_metadata-0` (the consensus library's types stay in `raft`), the pure [`decisions`] on
+//! brokers, topics, partitions and configuration, the event loop in which the active controller makes them, broker
+//! sessions, and the services on the internal port.
 //!
-//! **Never** serves a Kafka client, touches a partition's data, or changes a cluster image other than
-//! by proposing records and applying what is committed. Decisions read no clock, socket or file.
+//! **Never** serves a Kafka client, touches a partition's data, or changes a cluster image other than by proposing
+//! records and applying committed ones. Decisions read no clock, socket or file.
 //!
-//! A request goes `controller_service` (or `session_service`) → `event_loop` → [`decisions`] →
-//! `raft::node` (propose) → `raft::log_writer` (fsync) and `raft::network` (the other voters) →
-//! `raft::state_machine` (apply, publish the image) → `event_loop` (settle) → the answer.
+//! A request goes `controller_service` (or `session_service`) → `event_loop` → [`decisions`] → `raft::node` (propose) →
+//! `raft::log_writer` (fsync) and `raft::network` (the other voters) → `raft::state_machine` (apply, publish the image)
+//! → `event_loop` (notify waiters) → the response.
 
 mod balance_description;
 mod controller;

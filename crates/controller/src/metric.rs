@@ -1,4 +1,4 @@
-//! The controller's metrics, all of them.
+//! The controller's metrics.
 
 use metadata::ClusterImage;
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge};
@@ -17,10 +17,10 @@ const TOPICS: &str = "ottla_controller_global_topic_count";
 const PARTITIONS: &str = "ottla_controller_global_partition_count";
 const OFFLINE: &str = "ottla_controller_offline_partitions_count";
 const NOT_PREFERRED: &str = "ottla_controller_preferred_replica_imbalance_count";
-/// Seconds of one write and flush of the metadata log.
+/// The duration of one write and flush of the metadata log, in seconds.
 pub(crate) const LOG_FLUSH: &str = "ottla_controller_log_flush_seconds";
 
-/// Tells the recorder what the metrics mean.
+/// Registers the metrics' descriptions.
 pub(crate) fn describe() {
     describe_gauge!(ACTIVE, "1 on the active controller, else 0");
     describe_counter!(ELECTIONS, "Elections that this controller won");
@@ -49,8 +49,8 @@ pub(crate) fn describe() {
     counter!(UNCLEAN_ELECTIONS).increment(0);
 }
 
-/// Counts the unclean elections of an entry. When it is proposed, since every controller applies it, and again at
-/// each start; and a proposal whose outcome is never heard of may have been committed.
+/// Counts the unclean elections in an entry. They are counted at proposal time because every controller applies the
+/// entry, and applies it again at each restart. Also, a proposal with an unknown outcome may have been committed.
 pub(crate) fn proposed(entry: &MetadataEntry) {
     let records = entry.records.iter().filter_map(|record| record.record.as_ref());
     let unclean =
@@ -58,12 +58,12 @@ pub(crate) fn proposed(entry: &MetadataEntry) {
     counter!(UNCLEAN_ELECTIONS).increment(unclean.count() as u64);
 }
 
-/// This controller won an election.
+/// Counts an election that this controller won.
 pub(crate) fn election() {
     counter!(ELECTIONS).increment(1);
 }
 
-/// Brings every gauge up to date.
+/// Updates every gauge.
 pub(crate) fn gauges(image: &ClusterImage, view: &ActiveView) {
     let live = image.live_brokers().count();
     let counts = image.leader_counts;

@@ -1,4 +1,4 @@
-//! Answers who this controller is, how it stands to the quorum, and who is active.
+//! Responds to probes with this controller's identity, its quorum status and the active controller.
 
 use std::sync::Arc;
 

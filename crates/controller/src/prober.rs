@@ -1,4 +1,5 @@
-//! Asks a node's internal port who answers: how a crash is told from silence, and how the voters find each other.
+//! Probes a node's internal port for its identity. Probes distinguish a crashed process from an unresponsive one, and
+//! let the voters find each other.
 
 use std::error::Error;
 use std::io;
@@ -14,10 +15,10 @@ use transport::Dialer;
 use crate::decisions::ProbeResult;
 use crate::identity::NodeIdentity;
 
-/// How long a probe may take before it counts as silence.
+/// How long a probe may take before the node counts as unresponsive.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-/// After an answer that says nothing (a reset, a port that is just closing) the probe asks again: a
-/// process that dies loses its session a moment before its port refuses.
+/// The delay before a probe retries after an inconclusive result, such as a connection reset. A dying process loses its
+/// session a moment before its port starts to refuse connections.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 
 /// Probes `address` for the process `incarnation` of `broker`.
@@ -74,7 +75,7 @@ async fn ask(
     }
 }
 
-/// Asks who listens at `address`, and how it stands to the quorum.
+/// Asks the node at `address` for its identity and quorum status.
 pub(crate) async fn introduce(
     dialer: &Dialer,
     address: &str,
@@ -139,7 +140,8 @@ mod tests {
         assert_eq!(probed, ProbeResult::Refused);
     }
 
-    /// A crash must be told from silence in the same way where nodes have TLS: it decides how soon a leader is replaced.
+    /// A crash must also be distinguished from an unresponsive node with TLS, because that determines how soon a leader
+    /// is replaced.
     #[tokio::test]
     async fn with_tls_a_dead_node_is_refused_too() {
         const HOUR: Duration = Duration::from_secs(3600);
@@ -162,7 +164,7 @@ mod tests {
         let identity = identity();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        // As in a dying process: one connection still gets through and is closed, then nobody listens.
+        // Like a dying process, accept and close one connection and then stop listening.
         let dying = tokio::spawn(async move { drop(listener.accept().await) });
         let probed = probe(&identity, BrokerId(1), &address, IncarnationId::random()).await;
         assert_eq!(probed, ProbeResult::Refused);

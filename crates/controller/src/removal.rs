@@ -1,5 +1,5 @@
-//! A controller that was removed from its quorum, or left out when that was recovered, remembers it: several that were
-//! could elect one of them, while nobody answers who knows better.
+//! Persists that a controller was removed from its quorum or left out of a quorum recovery. Otherwise several removed
+//! controllers could elect a leader among themselves while no current member is reachable.
 
 use std::io;
 use std::path::Path;
@@ -7,13 +7,13 @@ use std::path::Path;
 /// The file's name within the directory of the metadata log.
 const FILE_NAME: &str = "removed-from-quorum";
 
-/// Why the controller takes no part, as it was told last; `None`: it does. Blocking.
+/// Loads the last stored reason for the removal; `None` if the controller is not removed. Blocking.
 pub(crate) fn load(dir: &Path) -> io::Result<Option<String>> {
     let text = storage::read_if_present(&dir.join(FILE_NAME))?;
     Ok(text.map(|text| String::from_utf8_lossy(&text).trim_end().to_owned()))
 }
 
-/// Remembers why, or that it takes part again. Durable when it returns. Blocking.
+/// Durably stores the reason for the removal, or clears it if `why` is `None`. Blocking.
 pub(crate) fn remember(dir: &Path, why: Option<&str>) -> io::Result<()> {
     let path = dir.join(FILE_NAME);
     if let Some(why) = why {

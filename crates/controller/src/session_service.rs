@@ -1,5 +1,5 @@
-//! The stream of one broker's session: registration and heartbeats in, the committed metadata log and
-//! the broker's standing out.
+//! Serves the stream of a broker's session. The broker sends its registration and heartbeats, and receives the
+//! committed metadata log and its own state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,12 +27,12 @@ use crate::event_loop::{
 use crate::identity::NodeIdentity;
 use crate::raft::CommittedLog;
 
-/// Messages that are ahead of the network.
+/// The number of outbound messages that are buffered.
 const OUTBOUND: usize = 16;
-/// How often a broker whose registration is not committed yet hears that it is on its way: it takes silence for the
-/// end of the session.
+/// The interval of keepalives while a broker's registration is not committed yet. Without them the broker would time
+/// the session out.
 const SIGN_OF_LIFE: Duration = Duration::from_millis(500);
-/// How long a broker that opened a stream may take to introduce itself.
+/// How long a broker has to send its registration after it opens a stream.
 const INTRODUCTION: Duration = Duration::from_secs(5);
 
 /// Serves `ottla.v1.BrokerSession`.
@@ -43,7 +43,7 @@ pub(crate) struct SessionService {
     active: watch::Receiver<ActiveView>,
     images: watch::Receiver<Arc<ClusterImage>>,
     log: CommittedLog,
-    /// Who votes.
+    /// The quorum's voters.
     voters: watch::Receiver<Vec<QuorumVoter>>,
 }
 
@@ -71,7 +71,7 @@ impl SessionService {
         }
     }
 
-    /// One session, from its first message to its end.
+    /// Runs one session from its first message to its end.
     async fn converse(self, mut inbound: Streaming<BrokerMessage>, outbound: Outbound) {
         let register = match self.introduction(&mut inbound).await {
             Ok(register) => register,
@@ -98,7 +98,7 @@ impl SessionService {
             _ = self.tell(opened, next, &outbound) => {}
         }
         let disconnected = Event::Session(broker, session, SessionEvent::Disconnected);
-        // Without a loop there is nobody left to care.
+        // An error means that the event loop has stopped.
         let _ = self.events.send(disconnected).await;
     }
 
@@ -113,9 +113,9 @@ impl SessionService {
         Ok(register)
     }
 
-    /// A broker whose last entry is another one than the quorum committed there has followed another
-    /// quorum, or this one has lost entries. Where the log begins later nothing can be compared, and the
-    /// snapshot that the broker gets replaces what it has.
+    /// Rejects a broker whose last entry differs from the committed entry at that offset. Either it has followed
+    /// another quorum, or this quorum has lost entries. If the log starts after that offset, the entries cannot be
+    /// compared, and a snapshot replaces the broker's metadata.
     async fn diverges(&self, register: &Register) -> Option<OpenSessionError> {
         let offset = Offset(register.metadata_offset);
         let image = self.images.borrow().clone();
@@ -175,7 +175,7 @@ impl SessionService {
                 Ok(opened) => return opened.unwrap_or(Err(OpenSessionError::NotActive)),
                 Err(_) => {
                     let epoch = self.active.borrow().epoch;
-                    // The broker has gone: so does its wish to register.
+                    // If the broker has disconnected, abandon its registration.
                     let sent = outbound.send(Ok(sign_of_life(epoch))).await;
                     sent.map_err(|_| OpenSessionError::NotActive)?;
                 }
@@ -201,7 +201,7 @@ impl SessionService {
         message_of(view.epoch, message)
     }
 
-    /// Tells the broker what there is to tell, until the session ends.
+    /// Sends metadata, state and voter changes to the broker until the session ends.
     async fn tell(
         &self,
         opened: OpenedSession,
@@ -235,7 +235,7 @@ impl SessionService {
                 changed = signal.changed() => {
                     let SessionSignal { state, end, .. } = signal.borrow_and_update().clone();
                     if let (Err(_), None) = (changed, &end) {
-                        // The loop is gone without a word.
+                        // The event loop stopped without ending the session.
                         return Ok(());
                     }
                     match end {
@@ -295,7 +295,7 @@ async fn listen(
     }
 }
 
-/// The speaking half of a session.
+/// The sending half of a session.
 struct MetadataSender<'a> {
     log: &'a CommittedLog,
     images: watch::Receiver<Arc<ClusterImage>>,
@@ -312,9 +312,9 @@ impl MetadataSender<'_> {
         self.outbound.send(Ok(message)).await.map_err(|_| StreamClosed)
     }
 
-    /// How the broker stands. Being told that it is not fenced, it leads for another session timeout, so that is said
-    /// only while nobody else can be active (see the event loop's leadership). Otherwise its heartbeat is answered,
-    /// and no more.
+    /// Sends the broker's state. An unfenced state lets the broker lead for another session timeout, so it is sent only
+    /// while no other controller can be active (see the event loop's leadership). Otherwise the heartbeat gets only a
+    /// keepalive.
     async fn state(&self, state: BrokerState) -> Result<(), StreamClosed> {
         if state.fenced || self.active.borrow().is_sole() {
             return self.say(ToBroker::State(state)).await;
@@ -323,7 +323,7 @@ impl MetadataSender<'_> {
         self.outbound.send(Ok(message)).await.map_err(|_| StreamClosed)
     }
 
-    /// Sends what is committed and the broker has not seen: entries, or a snapshot where they are gone.
+    /// Sends the committed entries that the broker has not seen, or a snapshot if they have been purged.
     async fn follow(&mut self) -> Result<(), StreamClosed> {
         loop {
             let image = self.images.borrow_and_update().clone();
@@ -372,7 +372,7 @@ impl MetadataSender<'_> {
     }
 }
 
-/// Says nothing but that this controller is there.
+/// An empty keepalive message.
 fn sign_of_life(epoch: LeaderEpoch) -> ControllerMessage {
     ControllerMessage {
         controller_epoch: epoch.get(),
@@ -396,7 +396,7 @@ impl BrokerSession for SessionService {
         request: Request<Streaming<BrokerMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let (outbound, stream) = mpsc::channel(OUTBOUND);
-        // Ends with the stream, or when the loop ends the session.
+        // The task ends when the stream closes or the event loop ends the session.
         let conversing = self.clone().converse(request.into_inner(), outbound);
         tokio::spawn(Membership::of_caller().answer(conversing));
         Ok(Response::new(ReceiverStream::new(stream)))

@@ -132,7 +132,7 @@ fn check_name(image: &ClusterImage, name: &TopicName, auto_create: bool) -> Resu
     if image.topic_ids.contains_key(name) {
         return Err(TopicError::Exists(name.clone()));
     }
-    // Only names with one of these can collide with another.
+    // Only a name with `.` or `_` can collide with another.
     if name.as_str().contains(['.', '_'])
         && image
             .topic_ids
@@ -144,7 +144,7 @@ fn check_name(image: &ClusterImage, name: &TopicName, auto_create: bool) -> Resu
     Ok(())
 }
 
-/// Gives topics more partitions, each topic by itself.
+/// Adds partitions to topics, deciding each topic separately.
 pub fn create_partitions(
     view: View<'_>,
     request: &CreatePartitionsRequest,
@@ -174,7 +174,7 @@ fn add_partitions(working: &mut TopicRequestState<'_>, wish: &NewPartitions) -> 
         .cloned()
         .ok_or_else(|| TopicError::UnknownName(wish.name.clone()))?;
     if INTERNAL_TOPICS.contains(&wish.name.as_str()) {
-        // Groups and transactions would be looked for where they are not.
+        // The partition count determines which partition holds each group and transaction.
         return Err(TopicError::Partitions(format!(
             "the number of partitions of {} cannot be changed",
             wish.name
@@ -226,10 +226,11 @@ fn add_partitions(working: &mut TopicRequestState<'_>, wish: &NewPartitions) -> 
     working.add(made, more)
 }
 
-/// Deletes topics, by name or by id. What was created later in the same request's time is another topic.
+/// Deletes topics by name or by id. A topic that is created later under the same name is a different topic and is not
+/// affected.
 pub fn delete_topics(view: View<'_>, request: &DeleteTopicsRequest) -> Outcome<Vec<DeletedTopic>> {
     let mut made = Vec::new();
-    // Once by its name and once by its id is twice too; neither is carried out.
+    // Naming a topic once by name and once by id also counts as a duplicate. Neither deletion is carried out.
     let found = request.topics.iter().filter_map(|named| find(view, named).ok());
     let named_twice = repeated(found.map(|(id, _)| id));
     let results = request.topics.iter().map(|named| {
@@ -282,7 +283,7 @@ fn repeated<T: Ord + Copy>(named: impl Iterator<Item = T>) -> BTreeSet<T> {
     named.filter(|name| !seen.insert(*name)).collect()
 }
 
-/// One request in the making: each topic is decided on an image that has the ones before it.
+/// The working state of one request. Each topic is decided on an image that includes the request's earlier topics.
 struct TopicRequestState<'a> {
     view: View<'a>,
     image: ClusterImage,
@@ -316,7 +317,7 @@ impl<'a> TopicRequestState<'a> {
         }
     }
 
-    /// Refuses a number of partitions that no topic, or no request, may have.
+    /// Rejects a partition count that exceeds the limit per request, alone or together with the earlier topics.
     fn check_count(&self, partitions: usize) -> Result<(), TopicError> {
         if partitions > MAX_PARTITIONS_PER_REQUEST {
             return Err(TopicError::Partitions(format!(
@@ -329,7 +330,7 @@ impl<'a> TopicRequestState<'a> {
         Ok(())
     }
 
-    /// Refuses replicas whose logs a broker could not open.
+    /// Rejects assignments that would exceed a broker's replica limit.
     fn check_room(&self, assignments: &[Vec<BrokerId>]) -> Result<(), TopicError> {
         Ok(self.view.replica_limits.check(&self.image, assignments)?)
     }
@@ -423,10 +424,12 @@ impl<'a> TopicRequestState<'a> {
         Ok(placed)
     }
 
-    /// The records of new partitions from index `first` on, of a topic that is in `image` with its settings.
-    /// Only live replicas begin in sync. Where they are fewer than `min.insync.replicas` the others begin in
-    /// the ELR: nothing can be acknowledged before there are enough, so they lack nothing, and the partition
-    /// outlives the loss of the only live disk. Replicas that the request assigned explicitly are pinned.
+    /// Builds the records of new partitions, starting at index `first`. `image` must already have the topic and its
+    /// configuration.
+    ///
+    /// Only live replicas start in the ISR. If they are fewer than `min.insync.replicas`, the others start in the ELR.
+    /// Nothing can be acknowledged until the ISR is large enough, so they lack no records, and the partition survives
+    /// the loss of its only live disk. Replicas that the request assigned explicitly are pinned.
     fn partition_records(
         &mut self,
         image: &ClusterImage,

@@ -1,20 +1,20 @@
-//! Packs decisions into entries: many small decisions share one entry, a large one spans several
-//! between a begin and an end record, and none is torn apart.
+//! Packs decisions into entries. Small decisions share an entry. A large one spans several entries between a begin and
+//! an end record, so every decision is applied atomically.
 
 use metadata::records::record;
 use prost::Message;
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::{BeginTransactionRecord, EndTransactionRecord, MetadataRecord};
 
-/// Bytes of records in one entry, below the metadata log's bound of 1 MiB with room for the frame.
+/// The maximum bytes of records in one entry. It leaves room for framing below the metadata log's limit of 1 MiB.
 pub(crate) const ENTRY_BYTES: usize = 768 << 10;
-/// What a record costs besides its own encoding: field tag and length.
+/// The bytes of a record's field tag and length.
 const RECORD_OVERHEAD: usize = 6;
 
-/// The records of one decision, with whatever waits for them.
+/// The records of one decision, and their waiter.
 #[derive(Debug)]
 pub(crate) struct RecordGroup<T> {
-    /// To become visible together.
+    /// The records, which must become visible together.
     pub(crate) records: Vec<MetadataRecord>,
     /// Waits for the entry that completes the decision.
     pub(crate) waiting: T,
@@ -25,7 +25,7 @@ pub(crate) struct RecordGroup<T> {
 pub(crate) struct PackedEntry<T> {
     /// The entry's records.
     pub(crate) records: Vec<MetadataRecord>,
-    /// What waits for this entry.
+    /// The waiters of this entry.
     pub(crate) waiting: Vec<T>,
 }
 
@@ -65,7 +65,7 @@ fn close<T>(open: &mut PackedEntry<T>, entries: &mut Vec<PackedEntry<T>>) {
     });
 }
 
-/// A decision that fits no single entry, framed so that no image ever shows a part of it.
+/// Splits a decision that does not fit one entry, and wraps it in a transaction so that no image shows only part of it.
 fn transaction<T>(group: RecordGroup<T>, limit: usize) -> Vec<PackedEntry<T>> {
     let begin = record(Record::BeginTransaction(BeginTransactionRecord {
         reason: format!("{} records", group.records.len()),

@@ -1,4 +1,4 @@
-//! Proposals on their way into the log, and who waits for each.
+//! Tracks proposals in flight and their waiters.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::raft::{LogPosition, ProposalError};
 
 type Numbered = (u64, Result<LogPosition, ProposalError>);
 
-/// The proposals of one controller that are not settled, oldest first.
+/// A controller's proposals whose outcome is not reported yet, oldest first.
 pub(super) struct InFlight<W> {
     results: FuturesUnordered<BoxFuture<'static, Numbered>>,
     entries: BTreeMap<u64, Entry<W>>,
@@ -23,13 +23,13 @@ struct Entry<W> {
     committed: Option<Offset>,
 }
 
-/// How proposals ended.
+/// The outcome of one or more proposals.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Settlement<W> {
-    /// The oldest one is in the image.
+    /// The oldest proposal is committed and applied.
     Committed(Offset, Vec<W>),
-    /// One is not in the log, or nobody knows. Nor are those behind it, which were decided on it: here is who
-    /// waited for any of them.
+    /// A proposal failed or its outcome is unknown. The same holds for all later ones, which depend on it. Contains the
+    /// waiters of all of them.
     Lost(ProposalError, Vec<W>),
 }
 
@@ -50,7 +50,7 @@ impl<W> InFlight<W> {
         self.entries.is_empty()
     }
 
-    /// Follows a proposal that was made behind all the others.
+    /// Tracks a new proposal, which follows all the others.
     pub(super) fn push(
         &mut self,
         proposal: impl Future<Output = Result<LogPosition, ProposalError>> + Send + 'static,
@@ -64,7 +64,7 @@ impl<W> InFlight<W> {
         self.entries.insert(number, Entry { waiting, committed });
     }
 
-    /// Has more wait for the newest proposal; gives them back where there is none.
+    /// Adds waiters to the newest proposal. Returns them if nothing is in flight.
     pub(super) fn wait_for_newest(&mut self, waiting: Vec<W>) -> Result<(), Vec<W>> {
         match self.entries.last_entry() {
             Some(mut newest) => {
@@ -75,8 +75,8 @@ impl<W> InFlight<W> {
         }
     }
 
-    /// The next settlement. Commits come in their order; a loss comes at once, whatever is still in flight before
-    /// it. Never resolves while nothing is in flight; cancelling it loses nothing.
+    /// Waits for the next outcome. Commits are reported in order. A failure is reported immediately, even if earlier
+    /// proposals are still in flight. Never resolves while nothing is in flight. Cancel safe.
     pub(super) async fn settled(&mut self) -> Settlement<W> {
         loop {
             if let Some(oldest) = self.entries.first_entry()
@@ -89,7 +89,7 @@ impl<W> InFlight<W> {
             };
             match result {
                 Ok(LogPosition { offset, .. }) => {
-                    // Absent: decided on something that was lost, so that it has no effect.
+                    // The entry is missing if it depended on a failed proposal, in which case it has no effect.
                     if let Some(entry) = self.entries.get_mut(&number) {
                         entry.committed = Some(offset);
                     }
@@ -143,7 +143,8 @@ mod tests {
             in_flight.settled().now_or_never(),
             Some(Settlement::Committed(Offset(7), vec![0]))
         );
-        // The second is on its way yet when the third is refused. What is behind it came into the log, in vain.
+        // The second proposal is still in flight when the third is rejected. The later ones reach the log but have no
+        // effect.
         let second = results.next().expect("one more");
         let mut settle = |result| results.next().expect("one more").send(result).expect("followed");
         settle(Err(ProposalError::NotLeader));

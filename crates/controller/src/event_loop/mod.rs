@@ -1,19 +1,20 @@
-//! The one task in which a controller decides.
+//! The single task in which a controller makes all its decisions.
 //!
-//! Events are drained, decided one after the other on the speculative image, packed into as few entries
-//! as fit and proposed without waiting for the ones before. A reply waits for its entry.
+//! The loop drains its events and decides them in order on the speculative image. It packs the records into as few
+//! entries as possible, and proposes them without waiting for earlier entries. A response waits until its entry is
+//! committed.
 //!
 //! ```text
 //!            leads                    the claim is applied
 //! Standby ──────────► Claiming ◄──────────────────────────── Void
 //!    ▲                   │ the claim is applied                ▲
-//!    │                   └──────────────────────────► Active ──┘ a proposal was refused
-//!    └── from all: the term is over, or the quorum silent for too long
+//!    │                   └──────────────────────────► Active ──┘ a proposal was rejected
+//!    └── from any state: the term ended, or the quorum timed out
 //! ```
 //!
-//! Only an active controller decides: one whose own claim entry is in its image, so that every earlier
-//! decision is in it too. A proposal that does not reach the log, and losing leadership, drop the speculation;
-//! what was in flight is answered with what becomes of it, and never proposed again.
+//! Only an active controller decides. A controller is active once its own claim entry is in its image, which guarantees
+//! that every earlier decision is too. The speculative image is dropped when a proposal does not reach the log or
+//! leadership is lost. Requests in flight then get their actual outcome, and are never proposed again.
 
 mod active;
 mod batch;
@@ -56,22 +57,22 @@ use crate::metric;
 use crate::prober;
 use crate::raft::{LogPosition, ProposalError, RaftNode};
 
-/// Events that wait for the loop; senders wait for room.
+/// The capacity of the event queue. Senders wait while it is full.
 pub(crate) const EVENT_QUEUE: usize = 1024;
-/// Events that are decided before what they gave is proposed.
+/// The maximum number of events that are decided before their records are proposed.
 const EVENTS_PER_ROUND: usize = 512;
-/// Requests that wait for the quorum to answer; more are refused.
+/// The maximum number of requests that are held while the quorum does not respond. Further ones are rejected.
 const HELD: usize = 4096;
-/// How often the loop looks around although nothing happens.
+/// How often the loop wakes up when it is idle.
 const IDLE: Duration = Duration::from_millis(200);
-/// How long no claim is made after one did not take hold: Raft's own news of why is on its way.
+/// The backoff after a failed claim, which gives Raft time to report the role change that caused it.
 const CLAIM_PAUSE: Duration = Duration::from_millis(10);
-/// How often the gauges are brought up to date.
+/// How often the gauges are updated.
 const GAUGES: Duration = Duration::from_secs(1);
-/// How often it is looked whether replicas have to move.
+/// How often the balancer runs.
 const BALANCE: Duration = Duration::from_secs(1);
 
-/// What the loop is told.
+/// An input to the event loop.
 pub(crate) enum Event {
     /// A request.
     Operation(Box<dyn Operation>),
@@ -79,49 +80,49 @@ pub(crate) enum Event {
     Open(OpenSession),
     /// Something happened in a session.
     Session(BrokerId, SessionId, SessionEvent),
-    /// A probe of a broken session, or of one that was not opened, came back.
+    /// The result of probing a broker whose session broke or was never opened.
     Probed(BrokerId, SessionId, ProbeResult),
-    /// A probe of a process that has the newcomer's id came back.
+    /// The result of probing the existing process that has a registering broker's id.
     RivalProbed(OpenSession, ProbeResult),
 }
 
-/// What the loop is made with.
+/// The event loop's configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct LoopSettings {
     pub(crate) identity: Arc<NodeIdentity>,
     pub(crate) defaults: NodeDefaults,
     pub(crate) session_timeout: Duration,
-    /// `None`: leaderships stay where they are.
+    /// The interval of preferred leader elections; `None` disables them.
     pub(crate) rebalance_interval: Option<Duration>,
-    /// A controller steps down when no majority has answered for this long after Raft's lease.
+    /// The controller steps down if no majority has responded for this long after Raft's lease expired.
     pub(crate) quorum_timeout: Duration,
-    /// Given to a cluster that this controller founds.
+    /// The users to create if this controller bootstraps the cluster.
     pub(crate) first_credentials: FirstCredentials,
 }
 
-/// What others may watch.
+/// The state that the loop publishes.
 pub(crate) struct LoopWatches {
-    /// Who decides.
+    /// The active controller.
     pub(crate) active: watch::Receiver<ActiveView>,
-    /// What each live broker has applied, while this controller is active.
+    /// The offset that each live broker has applied, while this controller is active.
     pub(crate) applied: watch::Receiver<Applied>,
-    /// What the balancer does, while this controller is active.
+    /// The balancer's report, while this controller is active.
     pub(crate) balance: watch::Receiver<Balance>,
 }
 
-/// The loop's state; see the module.
+/// The loop's state. See the module documentation.
 pub(crate) struct EventLoop {
     node: RaftNode,
     settings: LoopSettings,
     events: mpsc::Receiver<Event>,
-    /// For the tasks that the loop starts. Weak: the loop ends with its last user.
+    /// The sender for tasks that the loop spawns. It is weak, so that the loop ends when all other senders are dropped.
     own_events: mpsc::WeakSender<Event>,
     images: watch::Receiver<Arc<ClusterImage>>,
     leadership: Leadership,
     /// See [`crate::raft::Role::lease_until`].
     lease_until: Option<Instant>,
     in_flight: InFlight<CommitWaiter>,
-    /// Requests that came while nothing can be decided for a moment.
+    /// Requests that arrived while the controller was briefly unable to decide.
     held: VecDeque<Event>,
     view: watch::Sender<ActiveView>,
     applied: watch::Sender<Applied>,
@@ -145,7 +146,7 @@ enum WakeReason {
 }
 
 impl EventLoop {
-    /// The loop, where events go, and what it publishes.
+    /// Returns the loop, the sender for its events, and the state that it publishes.
     pub(crate) fn new(node: RaftNode, settings: LoopSettings) -> (Self, mpsc::Sender<Event>, LoopWatches) {
         let (sender, events) = mpsc::channel(EVENT_QUEUE);
         let (view, active) = watch::channel(ActiveView::default());
@@ -179,7 +180,7 @@ impl EventLoop {
         (event_loop, sender, watches)
     }
 
-    /// Runs until it is told to stop or nobody can send events any more.
+    /// Runs until `stop` is cancelled, all event senders are dropped, or Raft stops.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut role_changes = self.node.role_changes();
         loop {
@@ -214,7 +215,7 @@ impl EventLoop {
                 WakeReason::Claimed(result) => self.claimed(result),
                 WakeReason::Image => self.rebase(),
                 WakeReason::Role(true) => {}
-                // Raft is gone; what is known of it says why.
+                // Raft has stopped. The view published below has the reason.
                 WakeReason::Role(false) => break,
                 WakeReason::Time => {}
             }
@@ -247,17 +248,17 @@ impl EventLoop {
         })
     }
 
-    /// Whether Raft takes proposals: this controller leads, and a majority has answered lately.
+    /// Whether Raft accepts proposals: this controller leads, and a majority has responded recently.
     fn quorum_answers(&self) -> bool {
         self.lease_until.is_some_and(|until| Instant::now() < until)
     }
 
-    /// Whether a request can be decided now. Where it cannot, it waits while there are sessions.
+    /// Whether a request can be decided now. If not, it is held for as long as this controller keeps its sessions.
     fn can_decide(&mut self) -> bool {
         self.quorum_answers() && self.leadership.deciding().is_some()
     }
 
-    /// What was held back, once there can be decisions again.
+    /// Handles the held requests, once decisions are possible again.
     fn take_held(&mut self) {
         if self.can_decide() {
             for event in std::mem::take(&mut self.held) {
@@ -286,7 +287,7 @@ impl EventLoop {
             return;
         }
         let committed = self.images.borrow().clone();
-        // At most what the next entry's offset will be: entries of Raft's own may come in between.
+        // A lower bound for the next entry's offset. Raft may insert entries of its own.
         let next_offset = Offset(committed.offset.map_or(-1, Offset::get) + 1 + self.in_flight.len() as i64);
         match event {
             Event::Operation(operation) => {
@@ -319,11 +320,11 @@ impl EventLoop {
         }
     }
 
-    /// A proposal in flight came to its end.
+    /// Handles the outcome of a proposal.
     fn settle(&mut self, settlement: Settlement<CommitWaiter>) {
         match settlement {
             Settlement::Committed(offset, waiting) => {
-                // The state machine publishes an image before it answers.
+                // The state machine publishes the new image before it completes the proposal.
                 self.rebase();
                 let now = self.now();
                 let image = self.images.borrow().clone();
@@ -332,8 +333,8 @@ impl EventLoop {
                 }
             }
             Settlement::Lost(error, waiting) => {
-                // What was decided after it rests on something that may not be. The speculation goes first: it never
-                // becomes what is committed.
+                // Later decisions depend on an entry that may not exist. Drop the speculative image first, because it
+                // will never match the committed one.
                 self.claim_is_void();
                 self.rebase();
                 let settled = match error {
@@ -358,7 +359,7 @@ impl EventLoop {
         }
     }
 
-    /// Brings the speculation and the sessions' states up to the committed image.
+    /// Updates the speculative image and the session states from the committed image.
     fn rebase(&mut self) {
         let image = self.images.borrow_and_update().clone();
         let nothing_in_flight = self.in_flight.is_empty();
@@ -371,7 +372,7 @@ impl EventLoop {
         }
     }
 
-    /// What the passing of time asks for.
+    /// Runs the timers: session deadlines, leader rebalancing, the balancer and the gauges.
     fn look_around(&mut self) {
         let now = self.now();
         let can_decide = self.can_decide();
@@ -405,7 +406,7 @@ impl EventLoop {
         for effect in active.take_effects() {
             let events = self.own_events.clone();
             let identity = Arc::clone(&self.settings.identity);
-            // Ends by itself: a probe is bounded in time.
+            // The task needs no cancellation, because a probe has a timeout.
             tokio::spawn(async move {
                 let event = match effect {
                     Effect::Probe {
@@ -428,18 +429,18 @@ impl EventLoop {
                     }
                 };
                 if let Some(events) = events.upgrade() {
-                    // The loop has ended: nobody wants to know.
+                    // An error means that the loop has ended and no longer needs the result.
                     let _ = events.send(event).await;
                 }
             });
         }
     }
 
-    /// Proposes what was decided.
+    /// Proposes the queued decisions.
     async fn propose(&mut self) {
         let committed = self.images.borrow().clone();
         if self.leadership.deciding().is_none() {
-            // What the sessions brought about meanwhile comes up again under the next claim.
+            // Decisions that the sessions caused in the meantime are made again under the next claim.
             if let Some(active) = self.leadership.sessions() {
                 active.drop_speculation(&committed);
             }

@@ -1,4 +1,4 @@
-//! What the loop does when a proposal comes to its end, over a controller that is alone.
+//! Tests how the loop handles proposal outcomes, with a single controller.
 
 use metadata::{ConfigResource, records};
 use protocol::{ClusterId, DirectoryId, IncarnationId};
@@ -7,7 +7,7 @@ use super::*;
 use crate::decisions::{Outcome, View};
 use crate::raft::RaftSettings;
 
-/// A loop whose controller decides, with nothing in flight.
+/// An event loop whose controller is active, with nothing in flight.
 async fn active(dir: &std::path::Path) -> EventLoop {
     let identity = Arc::new(NodeIdentity {
         cluster_id: ClusterId::new("tests").expect("valid"),

@@ -1,7 +1,7 @@
-//! Decides whether a pending recovery may become the cluster's quorum. Pure.
+//! Decides whether a pending recovery may become the cluster's quorum. This module does no I/O.
 //!
-//! Anything can happen between the command and the controller's start: the old quorum may return, or the command may be run on
-//! another controller. So the brokers are asked again at the start. Two recoveries cannot both be accepted if the sets of brokers
+//! Between the command and the controller's start, the old quorum may return, or the command may be run on another
+//! controller. So the brokers are asked again at startup. Two recoveries cannot both be accepted if the sets of brokers
 //! that they need overlap, or if either can reach a node that has accepted the other.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,14 +12,15 @@ use serde::{Deserialize, Serialize};
 
 use super::Survey;
 
-/// What the command leaves for the controller's first start.
+/// The state that `ottla quorum recover` stores for the controller's first start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingRecovery {
     /// The cluster's brokers and their internal addresses.
     pub brokers: BTreeMap<BrokerId, String>,
-    /// The brokers that answered the command. All of them must accept. If there were none, a majority of `brokers` must.
+    /// The brokers that responded to the command. All of them must accept. If there were none, a majority of `brokers`
+    /// must.
     pub required: BTreeSet<BrokerId>,
-    /// Brokers whose newer or different metadata the operator has given up.
+    /// Brokers whose newer or diverged metadata the operator chose to discard.
     pub excluded: BTreeSet<BrokerId>,
     /// The other controllers that the command knew of.
     pub controllers: BTreeSet<(BrokerId, String)>,
@@ -32,9 +33,9 @@ pub struct PendingRecovery {
 pub enum NodeState {
     /// Nothing of this cluster listens at its address.
     Down,
-    /// It runs, and is paused or still starting.
+    /// It is running, but is paused or still starting.
     Unresponsive,
-    /// It answered.
+    /// It responded.
     Up {
         /// Its last applied entry.
         position: Option<MetadataPosition>,
@@ -46,20 +47,20 @@ pub enum NodeState {
 /// Why a recovery is not active yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ActivationBlocked {
-    /// Brokers have not answered.
+    /// These brokers have not responded.
     #[error(
         "the recovery waits for brokers to accept it; no response from {}. Start them. If they are lost for good, stop this \
          controller and run `ottla quorum recover` again while the remaining brokers run",
         list("broker", .0)
     )]
     WaitingForBrokers(Vec<BrokerId>),
-    /// A broker answers probes, and the request to accept failed.
+    /// A broker responds to probes, but the request to accept the recovery failed.
     #[error(
         "broker {0} could not accept the recovery ({1}); retrying. Repair it, or stop it and this controller and run \
          `ottla quorum recover` again"
     )]
     AcceptFailed(BrokerId, String),
-    /// A node runs and does not answer, and the brokers that do are a minority.
+    /// A running node does not respond, and the brokers that do are not a majority.
     #[error(
         "the recovery waits for node {0}, which takes connections and does not respond. Resume or stop that node"
     )]
@@ -122,7 +123,8 @@ impl PendingRecovery {
         }
     }
 
-    /// The brokers to ask for their acceptance, in the order in which every recovery asks them. `image` is the recovered one.
+    /// The brokers to ask for acceptance, in an order that is the same for every recovery. `image` is the recovered
+    /// image.
     pub fn brokers_to_ask(
         &self,
         image: &ClusterImage,

@@ -1,4 +1,4 @@
-//! Asks the brokers to accept a pending recovery, and keeps that recovery in a file inside the new log's directory.
+//! Stores a pending recovery in the new log's directory, and asks the brokers to accept it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -48,8 +48,9 @@ impl Activator {
         directory.join(FILE_NAME).exists()
     }
 
-    /// Reads the pending recovery of the log in `directory`. `is_unused` says that nothing was written since the recovery; an
-    /// older version starts a recovered log without looking at the file. Blocking.
+    /// Reads the pending recovery of the log in `directory`. The file is ignored unless `is_unused`, which means that
+    /// nothing was written since the recovery, because an older version may have started the log without reading it.
+    /// Blocking.
     pub(crate) fn load(directory: &Path, identity: &NodeIdentity, is_unused: bool) -> io::Result<Self> {
         let file = directory.join(FILE_NAME);
         let parse = |json: Vec<u8>| match serde_json::from_slice(&json) {
@@ -78,7 +79,7 @@ impl Activator {
         self.pending.lock().is_some()
     }
 
-    /// A broker that looks for a controller has sent its address, which may have changed since the command.
+    /// Updates a broker's address from its probe. The address may have changed since the command ran.
     pub(crate) fn update_address(&self, broker: BrokerId, address: &str) {
         let mut pending = self.pending.lock();
         let known = pending
@@ -89,7 +90,7 @@ impl Activator {
         }
     }
 
-    /// Makes one attempt. If it succeeds, the recovery is durably active.
+    /// Makes one attempt to activate the recovery. Success is durable.
     pub(crate) async fn try_activate(
         &self,
         image: &ClusterImage,
@@ -119,7 +120,8 @@ impl Activator {
         let start = image.offset.unwrap_or_default();
         let mut accepted = BTreeSet::new();
         let mut failure = None;
-        // One after the other: of two recoveries that start together, the first broker stops one before it splits the rest.
+        // Ask sequentially, so that the first broker rejects one of two concurrent recoveries before they split the
+        // other brokers.
         for broker in pending.brokers_to_ask(image, &brokers, &controllers)? {
             let replaces = pending.replaces.iter().copied();
             match self
@@ -128,7 +130,8 @@ impl Activator {
                 .await
             {
                 Ok(false) => return Err(ActivationBlocked::OtherRecovery(broker)),
-                // An older version cannot accept. Its metadata was checked, which is all that it allows.
+                // An older version does not implement the call. It counts as accepting, because its metadata was
+                // already checked.
                 Err(status) if status.code() != Code::Unimplemented => {
                     failure = Some(ActivationBlocked::AcceptFailed(
                         broker,

@@ -1,10 +1,11 @@
-//! `ottla quorum recover`: a cluster that has lost most or all of its controllers continues with one.
+//! `ottla quorum recover`, which lets a cluster that has lost most or all of its controllers continue with one.
 //!
-//! 1. The command collects the metadata of every node that it can find (`survey`), and picks the newest ([`selection`]).
+//! 1. The command collects the metadata of every node that it can find (`survey`), and picks the newest
+//!    ([`selection`]).
 //! 2. It writes a new log with this controller as the only voter. The recovery is then *pending*.
-//! 3. At its start, the controller asks the brokers to accept the recovery ([`activation`]). It holds no election before they
-//!    have. A broker accepts one recovery, and only if it loses none of the broker's metadata.
-//! 4. Controllers of older quorums learn of the recovery from any node, and stop for good (`supersession`).
+//! 3. At startup, the controller asks the brokers to accept the recovery ([`activation`]), and holds no election until
+//!    they have. A broker accepts only one recovery, and only if it includes all of that broker's metadata.
+//! 4. Controllers of older quorums learn of the recovery from any node, and stop permanently (`supersession`).
 
 pub mod activation;
 mod activator;
@@ -41,7 +42,7 @@ pub struct SurvivorConfig {
     pub node_id: BrokerId,
     /// The directory of its metadata log. It may be empty or missing.
     pub log_dir: PathBuf,
-    /// `host:port` where others reach it.
+    /// The `host:port` at which other nodes reach it.
     pub address: String,
     /// `controller.quorum.voters`.
     pub voters: Vec<(BrokerId, String)>,
@@ -82,7 +83,7 @@ pub enum SurvivorError {
         .0.iter().map(|(id, address)| format!("controller {id} answers at {address}")).collect::<Vec<_>>().join(", ")
     )]
     QuorumRuns(Vec<(BrokerId, String)>),
-    /// The newest metadata is not of the cluster that the directory is formatted for.
+    /// The newest metadata belongs to a different cluster from the one that the directory is formatted for.
     #[error(
         "the newest metadata belongs to cluster {found}, and {} is formatted for cluster {formatted}. Move that directory away \
          and run the command again",
@@ -103,7 +104,7 @@ pub enum SurvivorError {
     NoClusterId,
 }
 
-/// A recovery that is decided, and waits for the operator's confirmation.
+/// A planned recovery that waits for the operator's confirmation.
 #[derive(Clone, Debug)]
 pub struct RecoveryPlan {
     /// The metadata that the cluster continues with.
@@ -114,7 +115,7 @@ pub struct RecoveryPlan {
 }
 
 impl Survivor {
-    /// Opens the directory of a controller that does not run.
+    /// Opens the directory of a stopped controller.
     pub async fn open(config: SurvivorConfig) -> Result<Self, SurvivorError> {
         let properties = meta_properties::load(&config.log_dir)?;
         if let Some(properties) = &properties {
@@ -137,7 +138,7 @@ impl Survivor {
         self.properties.as_ref()?.cluster_id.as_ref()
     }
 
-    /// Asks every node that `known`, the configuration, this controller's log or any node's metadata names.
+    /// Queries every node that is named in `known`, the configuration, this controller's log or any node's metadata.
     pub async fn survey(&self, mut known: KnownNodes) -> Survey {
         let own = self.config.node_id;
         if let Some(log) = &self.log {
@@ -235,7 +236,7 @@ impl Survivor {
     }
 }
 
-/// Gives the directory its identity if it has none. Returns the directory's id.
+/// Formats the directory unless it already has a cluster id. Returns the directory's id.
 fn format(
     log_dir: &Path,
     found: Option<MetaProperties>,
@@ -246,7 +247,7 @@ fn format(
         return Ok(found.directory_id);
     }
     std::fs::create_dir_all(log_dir).map_err(RecoveryError::from)?;
-    // If the command is interrupted after this, the blank controller must not found an empty quorum.
+    // If the command is interrupted after this, the empty controller must not bootstrap a new quorum.
     crate::join_only(log_dir).map_err(RecoveryError::from)?;
     let directory_id = found.map_or_else(DirectoryId::random, |found| found.directory_id);
     meta_properties::format(log_dir, Some(&cluster_id), node_id, directory_id)?;

@@ -24,7 +24,7 @@ const MAX_MESSAGE: usize = 16 << 20;
 /// How many nodes are called at the same time.
 pub(super) const CONCURRENT_CALLS: usize = 32;
 
-/// Calls other nodes in the name of one controller.
+/// Calls other nodes on behalf of one controller.
 #[derive(Debug)]
 pub(super) struct Peers {
     dialer: Dialer,
@@ -57,7 +57,7 @@ impl Peers {
         })
     }
 
-    /// Asks who listens at `address`.
+    /// Probes the node at `address`.
     pub(super) async fn probe(
         &self,
         expected: Option<BrokerId>,
@@ -74,7 +74,7 @@ impl Peers {
         .await
     }
 
-    /// Whether the port takes connections. If it does and a probe times out, the process is paused or overloaded.
+    /// Whether the port accepts connections. If it does and a probe times out, the process is paused or overloaded.
     pub(super) async fn is_listening(address: &str) -> bool {
         matches!(
             timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await,
@@ -116,7 +116,7 @@ impl Peers {
         .await
     }
 
-    /// Asks a broker to accept a recovery. False: it has accepted another one.
+    /// Asks a broker to accept a recovery. Returns false if it has accepted a different one.
     pub(super) async fn accept_recovery(
         &self,
         broker: BrokerId,

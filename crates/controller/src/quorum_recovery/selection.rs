@@ -1,8 +1,8 @@
-//! Chooses the metadata that a recovered quorum continues with. Pure.
+//! Chooses the metadata that a recovered quorum continues with. This module does no I/O.
 //!
-//! Brokers come first: they apply only committed entries, and acknowledgements rest on what they applied. A controller's log is
-//! used only if it continues the newest broker's metadata. Its offset and epoch alone prove nothing, because a controller that was
-//! restored from a backup or formatted again keeps raising both.
+//! Brokers take precedence, because they apply only committed entries and have acknowledged records based on them. A
+//! controller's log is used only if it continues the newest broker's metadata. Its offset and epoch alone prove
+//! nothing, because a controller that was restored from a backup or reformatted keeps increasing both.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,17 +28,18 @@ pub struct Base {
     pub image: Arc<ClusterImage>,
 }
 
-/// What one controller has.
+/// One controller's metadata.
 #[derive(Clone, Debug)]
 pub struct ControllerMetadata {
     /// The controller.
     pub id: BrokerId,
-    /// The result of its whole log.
+    /// The image after applying its whole log.
     pub image: Arc<ClusterImage>,
 }
 
 impl ControllerMetadata {
-    /// Raft's order of logs. A recovery that was never active has added nothing, and counts as the entry that it was made from.
+    /// The key by which Raft orders logs. A recovery that was never active has added nothing, so it ranks as the entry
+    /// that it was based on.
     fn rank(&self) -> (LeaderEpoch, Option<Offset>) {
         let mut rank = (self.image.epoch, self.image.offset);
         for recovery in self.image.recoveries.iter().rev() {
@@ -53,7 +54,7 @@ impl ControllerMetadata {
 /// Why no metadata can be chosen.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SelectionError {
-    /// Nobody has any.
+    /// No node has metadata.
     #[error(
         "no metadata was found on this controller or on any broker. Start the brokers and run the command again. If they look \
          for controllers at other addresses, name one with --broker HOST:PORT, or read a stopped node's disk with --log-dir DIR"
@@ -65,7 +66,7 @@ pub enum SelectionError {
          --from-broker {0} or --from-broker {1}. The other broker keeps its data and rejects the new quorum"
     )]
     Diverged(BrokerId, BrokerId),
-    /// The broker that the operator chose has none.
+    /// The broker that the operator chose did not respond or has no metadata.
     #[error(
         "--from-broker {0}: that broker did not answer, or has no metadata. Start it, or choose another one"
     )]
@@ -91,7 +92,7 @@ pub fn newest_broker(
     }
 }
 
-/// The newest metadata that loses nothing which the brokers have applied.
+/// Chooses the newest metadata that includes everything that the brokers have applied.
 pub fn select_base(
     brokers: &BTreeMap<BrokerId, Arc<ClusterImage>>,
     controllers: &[ControllerMetadata],

@@ -1,7 +1,8 @@
-//! Finds out whether a recovery has replaced this controller's quorum.
+//! Detects whether a recovery has replaced this controller's quorum.
 //!
-//! The voters cannot tell each other if they all return together, and a sole voter has nobody to ask. So brokers and former
-//! voters are asked too. What was learned is kept in a file, for a later start at which none of them answers.
+//! If all the old voters return together, none of them knows about the recovery, and a sole voter has no peer to ask.
+//! So brokers and former voters are probed too. The result is stored in a file, in case none of them responds after a
+//! later restart.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,12 +31,13 @@ fn supersedes(status: &MetadataStatus, image: &ClusterImage) -> bool {
         return false;
     };
     let theirs = Recovery::from(theirs);
-    // A quorum that was founded again on purpose is not replaced by the one before it.
+    // A quorum that was deliberately bootstrapped again is not replaced by a recovery of the previous one.
     let same_log = image.lineage.is_none() || image.lineage_id() == position.lineage;
     same_log
         && match image.recoveries.last() {
             Some(own) => !image.recoveries.contains(&theirs) && theirs.is_later_than(own),
-            // At or beyond its start, this log is that recovery's, and an older version has dropped the record of it.
+            // A log at or beyond the recovery's start offset belongs to that recovery. An older version dropped its
+            // record.
             None => image.offset < Some(theirs.start),
         }
 }
@@ -51,7 +53,7 @@ pub(crate) struct SupersessionWatch {
 }
 
 impl SupersessionWatch {
-    /// Reads what an earlier run learned about the log in `directory`. Blocking.
+    /// Loads the evidence that an earlier run stored for the log in `directory`. Blocking.
     pub(crate) fn load(directory: &Path, identity: &NodeIdentity) -> io::Result<Self> {
         let file = directory.join(FILE_NAME);
         let evidence =
@@ -95,7 +97,7 @@ impl SupersessionWatch {
         }
     }
 
-    /// Takes a node's report into account.
+    /// Stores a node's status if it shows that this quorum has been replaced.
     pub(crate) async fn on_status(&self, image: &ClusterImage, status: Option<MetadataStatus>) {
         let Some(status) = status.filter(|status| supersedes(status, image) && !self.is_superseded(image))
         else {

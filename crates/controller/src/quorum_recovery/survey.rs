@@ -16,7 +16,7 @@ use crate::raft::{RecoveryError, StoppedLog};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What is known before any node is asked.
+/// The nodes and metadata that are known before the survey starts.
 #[derive(Clone, Debug, Default)]
 pub struct KnownNodes {
     /// Internal addresses of brokers, with their ids where those are known.
@@ -53,7 +53,7 @@ pub struct BrokerMetadata {
     pub image: Option<Arc<ClusterImage>>,
     /// A recovery that it has accepted and not followed yet.
     pub accepted_recovery: Option<Offset>,
-    /// The broker answered itself. Otherwise its disk was read.
+    /// True if the broker responded; false if its disk was read instead.
     pub is_running: bool,
 }
 
@@ -62,31 +62,31 @@ pub struct BrokerMetadata {
 pub struct BrokerReport {
     /// Its internal address; empty if none is known.
     pub address: String,
-    /// Its metadata, or why it did not answer.
+    /// Its metadata, or why it did not respond.
     pub metadata: Result<BrokerMetadata, String>,
 }
 
-/// A controller that answers and has a metadata log.
+/// A controller that responds and has a metadata log.
 #[derive(Clone, Debug)]
 pub struct RunningController {
     /// Its address.
     pub address: String,
-    /// Its committed metadata; `None` if it did not serve it, as older versions do not.
+    /// Its committed metadata; `None` if it could not be read. Older versions do not serve it.
     pub image: Option<Arc<ClusterImage>>,
     standing: QuorumStanding,
     leads: bool,
 }
 
-/// What the nodes of the cluster have.
+/// The metadata found on the cluster's nodes.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
     /// Every broker that is named anywhere.
     pub brokers: BTreeMap<BrokerId, BrokerReport>,
-    /// Addresses without a known broker id that did not answer, and why.
+    /// Addresses without a known broker id that did not respond, each with the error.
     pub silent_addresses: Vec<(String, String)>,
     /// The logs of stopped controllers, including this one's.
     pub logs: Vec<ControllerMetadata>,
-    /// Other controllers that run.
+    /// The other controllers that are running.
     pub running: BTreeMap<BrokerId, RunningController>,
     /// Every other controller that is named anywhere.
     pub controllers: BTreeSet<(BrokerId, String)>,
@@ -120,7 +120,8 @@ impl Survey {
                 survey.ask_brokers(peers, brokers).await;
                 continue;
             }
-            // After the brokers, so that a working quorum is seen to have everything that they have.
+            // Query the controllers after the brokers, so that a working quorum's metadata is at least as new as
+            // theirs.
             survey.controllers.retain(|(id, _)| *id != own);
             let controllers: Vec<_> = survey
                 .controllers
@@ -183,7 +184,7 @@ impl Survey {
             Some(image) => Some(Arc::clone(image)),
             None => match peers.read_image(id, address).await {
                 Ok(image) => Some(image),
-                // An older version loses its metadata in a restart, and cannot say how much that was.
+                // An older version loses its metadata when it restarts, and cannot report how much it had applied.
                 Err(error) if status.is_none() || error.code() != tonic::Code::NotFound => {
                     return Err(error.message().to_owned());
                 }
@@ -199,7 +200,8 @@ impl Survey {
         })
     }
 
-    /// Records a result. A running broker's own answer is best, then its newest disk, then any error.
+    /// Records a broker's result. A response from the running broker takes precedence, then the newest metadata from
+    /// its disks, then an error.
     fn report(&mut self, id: BrokerId, address: String, metadata: Result<BrokerMetadata, String>) {
         let rank = |metadata: &Result<BrokerMetadata, String>| {
             let applied = metadata.as_ref().ok();
@@ -220,7 +222,7 @@ impl Survey {
             let reply = peers.probe(Some(id), &address, PROBE_TIMEOUT).await.ok()?;
             let running = RunningController {
                 standing: reply.quorum.filter(|standing| standing.has_log)?,
-                // A follower keeps naming a leader that is gone.
+                // Trust only a controller's report about itself. A follower keeps reporting a leader that is gone.
                 leads: reply
                     .active_controller
                     .is_some_and(|active| active.node_id == id.get()),
@@ -243,7 +245,7 @@ impl Survey {
         report.is_some_and(|report| report.metadata.as_ref().is_ok_and(|applied| applied.is_running))
     }
 
-    /// The brokers that answered, or whose disks were read.
+    /// The brokers that responded, or whose disks were read.
     pub fn answered(&self) -> impl Iterator<Item = (BrokerId, &BrokerMetadata)> {
         let brokers = self.brokers.iter();
         brokers.filter_map(|(id, report)| Some((*id, report.metadata.as_ref().ok()?)))
@@ -265,7 +267,7 @@ impl Survey {
         images.collect()
     }
 
-    /// What the stopped and the running controllers have.
+    /// The metadata of the stopped and the running controllers.
     pub fn controller_metadata(&self) -> Vec<ControllerMetadata> {
         let running = self.running.iter().filter_map(|(id, running)| {
             Some(ControllerMetadata {
@@ -276,9 +278,9 @@ impl Survey {
         running.chain(self.logs.iter().cloned()).collect()
     }
 
-    /// The running controllers of a quorum that can still elect a leader, and that the brokers would follow. `applied` is the
-    /// brokers' newest metadata. A quorum that the brokers reject is no obstacle: on combined nodes it has to run for the brokers
-    /// to answer.
+    /// Returns the running controllers if their quorum can still elect a leader and the brokers would follow it.
+    /// `applied` is the brokers' newest metadata. A quorum that the brokers reject does not block a recovery, because
+    /// on combined nodes it must run for the brokers to respond.
     pub(super) fn usable_quorum(
         &self,
         own: BrokerId,

@@ -1,8 +1,8 @@
-//! A Raft entry as it lies in the metadata log: one record batch of one record. The batch's base
-//! offset is the Raft index and its leader epoch the Raft term.
+//! Encodes a Raft entry for the metadata log, as a record batch with one record. The batch's base offset is the Raft
+//! index, and its leader epoch is the Raft term.
 //!
-//! Proposals are plain records whose value is a `MetadataEntry`. Raft's own entries are control
-//! batches; their key is Kafka's control record key (version, type) with types outside Kafka's.
+//! A proposal is a plain record whose value is a `MetadataEntry`. Raft's own entries are control batches. Their key is
+//! Kafka's control record key (version, type), with types that Kafka does not use.
 
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -24,10 +24,10 @@ const TYPE_MEMBERSHIP: i16 = 101;
 /// Why an entry cannot be written to, or read from, the metadata log.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CodecError {
-    /// The log's leader epochs are 32 bits wide.
+    /// The term does not fit a 32-bit leader epoch.
     #[error("Raft term {0} does not fit the metadata log's leader epoch")]
     Term(u64),
-    /// Offsets are signed.
+    /// The index does not fit a signed offset.
     #[error("Raft index {0} does not fit the metadata log's offsets")]
     Index(u64),
     /// The membership could not be turned into, or read from, JSON.
@@ -36,10 +36,10 @@ pub(crate) enum CodecError {
     /// The batch is damaged.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// The batch is whole but is no entry of a metadata log.
+    /// The batch is intact but is not a metadata log entry.
     #[error("batch at offset {offset} of the metadata log: {what}")]
     NotAnEntry {
-        /// Where.
+        /// The batch's offset.
         offset: Offset,
         /// What is wrong.
         what: &'static str,
@@ -79,7 +79,7 @@ pub(crate) fn encode(entry: &Entry) -> Result<Vec<u8>, CodecError> {
     })
 }
 
-/// Decodes the entry of one batch, whose checksum is verified too.
+/// Verifies a batch's checksum and decodes its entry.
 pub(crate) fn decode(header: &BatchHeader, bytes: &Bytes) -> Result<Entry, CodecError> {
     let offset = header.base_offset;
     let damaged = |what| CodecError::NotAnEntry { offset, what };
@@ -110,7 +110,7 @@ pub(crate) fn decode(header: &BatchHeader, bytes: &Bytes) -> Result<Entry, Codec
     Ok(Entry::new(log_id(term, index), payload))
 }
 
-/// Decodes batches that lie back to back.
+/// Decodes consecutive batches.
 pub(crate) fn decode_all(bytes: Bytes) -> impl Iterator<Item = Result<Entry, CodecError>> {
     Batches::new(bytes).map(|batch| {
         let (header, bytes) = batch?;

@@ -1,4 +1,4 @@
-//! Committed entries, read for brokers.
+//! Reads committed entries for brokers.
 
 use std::io;
 
@@ -12,7 +12,7 @@ use super::types::Payload;
 /// Bytes of committed entries that are read for one message to a broker.
 const COMMITTED_BYTES: usize = 1 << 20;
 
-/// Reads committed entries. The caller never asks beyond what it knows to be applied.
+/// A reader of committed entries. The caller must not read beyond the applied offset.
 #[derive(Clone)]
 pub(crate) struct CommittedLog {
     store: LogStore,
@@ -23,7 +23,7 @@ impl CommittedLog {
         Self { store }
     }
 
-    /// The epoch of the entry at `offset`; `None` where the log begins later, or ends before.
+    /// The epoch of the entry at `offset`; `None` if the offset is outside the log.
     pub(crate) async fn epoch_at(&self, offset: Offset) -> io::Result<Option<LeaderEpoch>> {
         let Ok(index) = u64::try_from(offset.get()) else {
             return Ok(None);
@@ -36,8 +36,8 @@ impl CommittedLog {
             .map(|(_, epoch)| epoch))
     }
 
-    /// Some entries from `from` on, up to and including `applied`. `None` where the log begins later:
-    /// then only a snapshot helps.
+    /// Reads a size-limited run of entries from `from` up to and including `applied`. Returns `None` if the log starts
+    /// after `from`, in which case the broker needs a snapshot.
     pub(crate) async fn read(
         &self,
         from: Offset,

@@ -1,5 +1,5 @@
-//! Controllers added to and removed from the running quorum: proposals of the next list of members, and the leader that
-//! lets a newcomer vote once it has the log. [`super::voter_change`] says what the lists may be.
+//! Adds and removes controllers in a running quorum. It proposes membership changes, and promotes a learner to voter
+//! once it has caught up. [`super::voter_change`] computes the new memberships.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,24 +17,24 @@ use super::state_machine::position;
 use super::types::{Membership, Payload, TypeConfig, Voter};
 use super::voter_change::{self, VoterChangeError};
 
-/// Entries by which a newcomer may be behind when it is given its vote: it has them within a round or two.
+/// The maximum lag, in entries, at which a learner is promoted. It fetches that many within a round or two.
 const MAX_LAG: u64 = 100;
-/// Between two looks at a quorum in which something else has to happen first.
+/// The polling interval while a change waits for the quorum.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Why the quorum did not change, or did not in time.
+/// Why a membership change failed or timed out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum QuorumChangeError {
-    /// It is for the leader to change it.
+    /// Only the leader can change the membership.
     #[error("this controller does not lead")]
     NotLeader,
-    /// It removes the leader itself, which could not tell whether it came about: another one has to lead first.
+    /// The change removes the leader, which could not observe its commit. Leadership must be transferred first.
     #[error("this controller leads the quorum that it is to leave")]
     Leaving,
-    /// The change may not be.
+    /// The change is invalid.
     #[error(transparent)]
     Refused(#[from] VoterChangeError),
-    /// Nothing could be committed without them.
+    /// These voters do not respond, so the remaining quorum would have no majority.
     #[error(
         "the controllers that would be left need more than one of them that answers, and {silent} do not: start them, or \
          remove those that are gone first",
@@ -44,30 +44,30 @@ pub(crate) enum QuorumChangeError {
     /// An earlier change is not committed, or this leader has committed nothing yet.
     #[error("another change of the quorum is under way")]
     Busy,
-    /// The newcomer follows the log and has not all of it.
+    /// The new controller is a learner and has not caught up yet.
     #[error(
         "controller {node_id} has {has} of {of} entries of the metadata log; it will vote as soon as it has them, unless it \
          is removed"
     )]
     Behind {
-        /// The newcomer.
+        /// The new controller.
         node_id: BrokerId,
-        /// What it has.
+        /// Its log end offset.
         has: Offset,
-        /// What there is.
+        /// The leader's log end offset.
         of: Offset,
     },
-    /// Leadership was lost, or time was up, before it was known whether the change is committed.
+    /// Leadership was lost, or the deadline passed, before the change was known to be committed.
     #[error("it is not known in time whether the quorum has changed: see `ottla quorum status`")]
     Unknown,
 }
 
-/// What the next list of members is; `None`: the one that there is.
+/// Computes the next membership from the current one; `None` means no change.
 type Next<'a> = &'a (dyn Fn(&Membership) -> Result<Option<Membership>, QuorumChangeError> + Sync);
 
 impl RaftNode {
-    /// Adds a controller, and waits until it votes. Says at which offset of the log it does. Adding one that is there is no
-    /// change.
+    /// Adds a controller and waits until it is a voter. Returns the offset of the membership in which it votes. Adding
+    /// an existing voter changes nothing.
     pub(crate) async fn add_voter(
         &self,
         raft_id: u64,
@@ -79,7 +79,7 @@ impl RaftNode {
             let next = voter_change::join(members, &directories, raft_id, voter.clone());
             next.map_err(QuorumChangeError::from)
         };
-        // However impatient the caller: what is proposed is waited for as long as an election takes.
+        // Wait at least as long as an election takes for the proposal, even if the caller's deadline is earlier.
         let settled = Instant::now() + self.quorum_timeout();
         self.change(&joined, deadline.max(settled)).await?;
         let mut metrics = self.raft.metrics();
@@ -105,8 +105,8 @@ impl RaftNode {
         }
     }
 
-    /// Removes the controller `node_id`, where it runs on `directory` or none is named; says at which offset of the log it
-    /// is gone. A leader does not remove itself: it hands over, and the next one is to be asked.
+    /// Removes the controller `node_id`, which must run on `directory` if one is given. Returns the offset of the
+    /// removal. A leader does not remove itself: it transfers leadership, and the caller must retry at the new leader.
     pub(crate) async fn remove_voter(
         &self,
         node_id: BrokerId,
@@ -135,7 +135,7 @@ impl RaftNode {
         }
     }
 
-    /// Has another voter lead, the one that needs the least to catch up, and waits until this controller does not.
+    /// Transfers leadership to the most caught-up voter, and waits until this controller has stepped down.
     async fn hand_over(&self, deadline: Instant) {
         let mut changes = self.raft.metrics();
         let metrics = changes.borrow_watched().clone();
@@ -146,7 +146,7 @@ impl RaftNode {
             return;
         };
         tracing::info!(to = ?self.voters.name(next), "this controller leaves the quorum: another one takes over");
-        // It leads no more from here on, also where the other one does not come: then there is an election.
+        // This controller stops leading even if the target does not take over. An election then follows.
         if self.raft.trigger().transfer_leader(next).await.is_err() {
             return;
         }
@@ -158,11 +158,11 @@ impl RaftNode {
                 }
             }
         };
-        // Whoever asks is told to look again.
+        // The caller is told to retry even after a timeout.
         let _ = timeout_at(deadline, given_up).await;
     }
 
-    /// Proposes the next list of members, and waits until it is committed.
+    /// Proposes the next membership and waits until it is committed.
     async fn change(&self, next: Next<'_>, deadline: Instant) -> Result<Offset, QuorumChangeError> {
         let started = Instant::now();
         loop {
@@ -170,7 +170,7 @@ impl RaftNode {
             let changed = proposed.unwrap_or(Err(QuorumChangeError::Unknown));
             let may_pass = match changed {
                 Err(QuorumChangeError::Busy) => true,
-                // A new leader has heard of nobody yet.
+                // A new leader has no heartbeat responses yet.
                 Err(QuorumChangeError::NoMajority(_)) => started.elapsed() < self.quorum_timeout(),
                 _ => false,
             };
@@ -212,7 +212,7 @@ impl RaftNode {
         }
     }
 
-    /// Who has answered this leader lately, itself included.
+    /// The members that have responded to this leader recently, including itself.
     fn answering(&self) -> BTreeSet<u64> {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let heard = metrics.heartbeat.iter().flatten();
@@ -222,8 +222,8 @@ impl RaftNode {
         others.chain([self.voters.own_raft_id()]).collect()
     }
 
-    /// While this controller leads: lets newcomers vote once they have the log, whoever added them. Tells brokers who votes
-    /// whenever that changes.
+    /// Notifies brokers whenever the voters change. While this controller leads, it also promotes learners that have
+    /// caught up, whichever leader added them.
     pub(crate) async fn follow_members(self, stop: CancellationToken) {
         let mut metrics = self.raft.metrics();
         let mut told = None;
@@ -254,7 +254,7 @@ impl RaftNode {
         }
     }
 
-    /// Gives one newcomer its vote, where one has the log and answers.
+    /// Promotes one learner that has caught up and is responding, if there is one.
     async fn promote_one(&self) {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let answering = self.answering();
@@ -272,7 +272,7 @@ impl RaftNode {
     }
 }
 
-/// How far the log of a member is known to be that of this leader.
+/// The member's match index: the last index at which its log is known to match this leader's.
 fn matched(metrics: &RaftMetrics<TypeConfig>, raft_id: u64) -> Option<u64> {
     let all = metrics.replication.as_ref()?;
     all.get(&raft_id).copied().flatten().map(|id| id.index)

@@ -1,8 +1,8 @@
-//! Raft's log over [`storage::Log`]: index = offset, term = leader epoch.
+//! Raft's log, stored in a [`storage::Log`]. The index is the offset, and the term is the leader epoch.
 //!
-//! The newest entries are also held in memory ([`Tail`]): they are readable the moment they are
-//! queued, replication to a follower that keeps up never touches the disk, and what a read misses
-//! there it takes from the log on a blocking thread. All writing happens in [`super::log_writer`].
+//! The newest entries are also cached in memory ([`Tail`]). They are readable as soon as they are queued, and
+//! replication to a caught-up follower never reads the disk. Other entries are read from the log on a blocking thread.
+//! All writes happen in [`super::log_writer`].
 
 use std::collections::VecDeque;
 use std::fmt::{self, Debug};
@@ -29,7 +29,7 @@ use super::log_writer::{Job, LogWriter, offset_after, purge_log};
 use super::quorum_state::{PinnedVoter, QuorumState, QuorumStateError};
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
-/// The file whose lock keeps a second process away.
+/// The lock file that prevents a second process from opening the log.
 const LOCK_FILE: &str = ".lock";
 /// Bytes of entries that are kept in memory although they are on disk.
 const TAIL_BYTES: usize = 8 << 20;
@@ -37,7 +37,7 @@ const TAIL_BYTES: usize = 8 << 20;
 const MESSAGE_BYTES: usize = 1 << 20;
 /// Bytes that are read from the log at a time.
 const READ_BYTES: usize = 4 << 20;
-/// Between two attempts to read while there is no file descriptor left.
+/// The delay between read attempts while the process is out of file descriptors.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Why the metadata log could not be opened.
@@ -51,7 +51,7 @@ pub(crate) enum LogStoreError {
     Log {
         /// The log's directory.
         directory: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
     /// Another process has the log open.
@@ -85,15 +85,15 @@ struct Shared {
     view: Mutex<View>,
 }
 
-/// What is known without asking the disk; it runs ahead of the disk by what is queued.
+/// The log's in-memory state. It includes queued writes that are not on disk yet.
 struct View {
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
-    /// The voters' directories, as they were written last.
+    /// The voters' directories, as last written.
     voters: Vec<PinnedVoter>,
     raft_id: Option<u64>,
-    /// Index of the first entry in the log, or of the first that can come.
+    /// The index of the first entry or, in an empty log, of the next one.
     first: u64,
     last: Option<LogId>,
     tail: Tail,
@@ -126,7 +126,7 @@ impl Tail {
         self.entries.push_back(entry);
     }
 
-    /// Drops the oldest entries that are on disk, down to the bound.
+    /// Evicts the oldest durable entries until the cache is within its limit.
     fn shrink(&mut self) {
         while self.bytes > TAIL_BYTES {
             match self.entries.front() {
@@ -148,7 +148,7 @@ impl Tail {
         }
     }
 
-    /// Keeps what is below `end`.
+    /// Removes the entries at or above `end`.
     fn truncate(&mut self, end: u64) {
         while self.entries.back().is_some_and(|last| last.index() >= end) {
             if let Some(last) = self.entries.pop_back() {
@@ -158,7 +158,7 @@ impl Tail {
         self.durable = self.durable.min(end.checked_sub(1));
     }
 
-    /// The entries from `start` to before `end` that are here.
+    /// The cached entries in `start..end`.
     fn range(&self, start: u64, end: u64) -> impl Iterator<Item = &Entry> {
         let first = self.first_index().unwrap_or(end);
         let skip = start.saturating_sub(first) as usize;
@@ -169,7 +169,7 @@ impl Tail {
     }
 }
 
-/// About what an entry takes in memory and in a message.
+/// The approximate size of an entry in memory and in a message.
 fn weight(entry: &Entry) -> usize {
     const OVERHEAD: usize = 128;
     OVERHEAD
@@ -217,8 +217,8 @@ impl LogStore {
         let mut last = state.purged;
         let mut first = None;
         let mut from = log.log_start_offset();
-        // The whole log is read once: what a snapshot does not cover is bounded, and an entry that
-        // cannot be read is better found now than in an election.
+        // Read the whole log once. The part after the last snapshot is bounded, and it is better to find an unreadable
+        // entry now than during an election.
         while from < log.log_end_offset() {
             let (entries, next) = read_log(&log, from, log.log_end_offset(), READ_BYTES).map_err(failed)?;
             for entry in entries {
@@ -263,7 +263,7 @@ impl LogStore {
         Ok(Self { shared, writer })
     }
 
-    /// Flushes, writes the pointers and ends the writer: the directory may be opened again.
+    /// Flushes the log, writes the quorum state and stops the writer. The directory can then be opened again.
     pub(crate) async fn close(&self) -> io::Result<()> {
         self.writer.run(Job::Close).await
     }
@@ -279,12 +279,12 @@ impl LogStore {
         view.vote.is_none() && view.last.is_none() && view.purged.is_none()
     }
 
-    /// The directories that hold the voters' votes, as they were remembered last.
+    /// The pinned directories of the voters, as last stored.
     pub(crate) fn pinned(&self) -> Vec<PinnedVoter> {
         self.shared.view.lock().voters.clone()
     }
 
-    /// Remembers the directories that hold the voters' votes; durable when it returns.
+    /// Durably stores the pinned directories of the voters.
     pub(crate) async fn pin(&self, voters: Vec<PinnedVoter>) -> io::Result<()> {
         let written = voters.clone();
         self.writer.run(|done| Job::Voters(written, done)).await?;
@@ -292,12 +292,12 @@ impl LogStore {
         Ok(())
     }
 
-    /// By which id Raft knows this controller, as it was remembered; `None`: by its `node.id`, unless it is blank.
+    /// This controller's stored Raft id. `None` means that its `node.id` is used, unless the store is blank.
     pub(crate) fn raft_id(&self) -> Option<u64> {
         self.shared.view.lock().raft_id
     }
 
-    /// Remembers the id for good; durable when it returns.
+    /// Durably stores this controller's Raft id.
     pub(crate) async fn take_raft_id(&self, id: u64) -> io::Result<()> {
         self.writer.run(|done| Job::RaftId(id, done)).await?;
         self.shared.view.lock().raft_id = Some(id);
@@ -315,8 +315,7 @@ impl LogStore {
         self.shared.view.lock().purged
     }
 
-    /// The entries from `start` to before `end` that the log has, at most about `max_bytes` of them
-    /// but at least one.
+    /// Reads the available entries in `start..end`, up to about `max_bytes` but at least one.
     pub(crate) async fn read(&self, start: u64, end: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let (mut entries, from_disk) = {
             let view = self.shared.view.lock();
@@ -351,7 +350,7 @@ impl LogStore {
             let log = Arc::clone(&self.shared.log);
             let read = tokio::task::spawn_blocking(move || read_disk(&log, from_disk, max_bytes));
             match read.await.map_err(io::Error::other)? {
-                // Raft takes an error for a disk that has failed.
+                // Retry here, because Raft treats any error as a disk failure.
                 Err(error) if is_exhaustion(&error) => tokio::time::sleep(ASK_AGAIN).await,
                 read => break read?,
             }
@@ -368,7 +367,7 @@ impl LogStore {
     }
 }
 
-/// Keeps other processes away from the log until the file is closed.
+/// Locks the log against other processes until the returned file is closed.
 fn lock(directory: &Path) -> Result<File, LogStoreError> {
     let file = File::create(directory.join(LOCK_FILE)).map_err(|source| LogStoreError::Log {
         directory: directory.to_owned(),
@@ -404,7 +403,7 @@ fn read_disk(log: &Log, (start, end): (u64, u64), max_bytes: usize) -> io::Resul
     Ok(found)
 }
 
-/// One read of whole entries, and where the next one begins. Blocking.
+/// Reads whole entries once, and returns them with the next offset to read. Blocking.
 fn read_log(log: &Log, from: Offset, upper: Offset, max_bytes: usize) -> io::Result<(Vec<Entry>, Offset)> {
     let outcome = log
         .read(ReadRequest {

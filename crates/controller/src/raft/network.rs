@@ -1,7 +1,7 @@
 //! Raft's calls to other controllers, over the internal gRPC port.
 //!
-//! Every call carries a hello and is bounded by the library's soft limit. Heartbeats and snapshots use
-//! connections of their own, so that a large transfer never delays a sign of life.
+//! Every call carries a hello and uses the timeout that the library gives it. Heartbeats and snapshots use separate
+//! connections, so that a large transfer never delays a heartbeat.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -39,14 +39,14 @@ const SNAPSHOT_CHUNK: usize = 512 << 10;
 const SNAPSHOT_AHEAD: usize = 4;
 /// The largest message between controllers: entries of one replication round.
 pub(crate) const MAX_MESSAGE: usize = 64 << 20;
-/// How long a connection may take to be made; the calls have shorter limits of their own.
+/// The connect timeout. The calls have their own, shorter timeouts.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often a person is told that a controller refuses.
+/// The minimum interval between warnings that a controller rejects calls.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 type RpcError = RPCError<TypeConfig>;
 
-/// Makes the clients of other controllers.
+/// Creates the clients for other controllers.
 #[derive(Debug)]
 pub(crate) struct Network {
     identity: Arc<NodeIdentity>,
@@ -54,7 +54,7 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// Calls go out in this controller's name, to where `voters` says.
+    /// Calls carry `identity` and go to the addresses in `voters`.
     pub(crate) fn new(identity: Arc<NodeIdentity>, voters: Arc<Voters>) -> Self {
         Self { identity, voters }
     }
@@ -78,8 +78,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// A connection that is made on first use and again after it broke; an address that is none fails
-/// every call with its sentence.
+/// Creates a channel that connects lazily and reconnects after a failure. For an invalid address it returns the message
+/// with which every call fails.
 fn connect(dialer: &Dialer, address: &str) -> Result<Channel, String> {
     Dialer::endpoint(address)
         .map(|endpoint| {
@@ -95,22 +95,22 @@ fn connect(dialer: &Dialer, address: &str) -> Result<Channel, String> {
         .map_err(|error| format!("controller address {address}: {error}"))
 }
 
-/// One controller, as another reaches it.
+/// The client for one other controller.
 #[derive(Debug)]
 pub(crate) struct Peer {
     identity: Arc<NodeIdentity>,
     voters: Arc<Voters>,
     target: BrokerId,
-    /// By which id Raft knows it.
+    /// The target's Raft id.
     raft_id: u64,
-    /// Where `channel` leads.
+    /// The address of `channel`.
     address: String,
     channel: Result<Channel, String>,
     complain_at: Instant,
 }
 
 impl Peer {
-    /// The client for a call, at the address where the controller is looked for now.
+    /// A client for the controller's current address.
     fn client(&mut self) -> Result<RaftClient<Channel>, RpcError> {
         if let Some(found) = self.voters.stranger(self.target) {
             let sentence = format!("controller {} answers from directory {found}", self.target);
@@ -129,12 +129,12 @@ impl Peer {
         }
     }
 
-    /// The greeting that each call begins with.
+    /// The hello that each call carries.
     fn hello(&self) -> InternalHello {
         self.voters.hello(&self.identity, self.target, Some(self.raft_id))
     }
 
-    /// Waits for a reply within the call's limit.
+    /// Waits for a response until the call's timeout.
     async fn bounded<T: DeserializeOwned>(
         &mut self,
         action: RPCTypes,
@@ -201,13 +201,13 @@ impl Peer {
             meta,
             data: Bytes::new(),
         };
-        // Ends by itself when the call is over: then nobody takes the chunks.
+        // The task ends when the call finishes and drops the receiver.
         tokio::spawn(read_chunks(snapshot.snapshot, first, chunks));
         let call = client.install_snapshot(ReceiverStream::new(stream));
         self.bounded(RPCTypes::InstallSnapshot, option, call).await
     }
 
-    /// What a vote is asked for with, and one that is only tried.
+    /// Builds the request for a vote or a pre-vote.
     fn vote_request(&self, rpc: &VoteRequest<TypeConfig>) -> Result<RaftVoteRequest, RpcError> {
         Ok(RaftVoteRequest {
             hello: Some(self.hello()),
@@ -216,7 +216,7 @@ impl Peer {
     }
 }
 
-/// Feeds a snapshot file into a channel, piece by piece.
+/// Sends a snapshot file into a channel in chunks.
 async fn read_chunks(file: SnapshotFile, first: RaftSnapshotChunk, chunks: mpsc::Sender<RaftSnapshotChunk>) {
     if chunks.send(first).await.is_err() {
         return;
@@ -228,7 +228,7 @@ async fn read_chunks(file: SnapshotFile, first: RaftSnapshotChunk, chunks: mpsc:
             tokio::task::spawn_blocking(move || file.read_at(at, SNAPSHOT_CHUNK)).await
         };
         let Ok(Ok(data)) = piece else {
-            // The receiver finds the snapshot cut off and refuses it.
+            // The receiver rejects the truncated snapshot.
             tracing::error!(?file, at, "a snapshot could not be read while it was sent");
             return;
         };

@@ -1,4 +1,5 @@
-//! One controller's Raft, started over its directory: following who leads, reading what is committed.
+//! One controller's Raft node. It starts Raft on the log directory, reports the leader, and exposes the committed
+//! state.
 
 use std::ops::Range;
 use std::path::Path;
@@ -29,16 +30,16 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// Name of the metadata log's directory within the log directory.
 pub(super) const LOG_NAME: &str = "__cluster_metadata-0";
 
-/// Raft's timings and bounds.
+/// Raft's timeouts and limits.
 #[derive(Clone, Debug)]
 pub struct RaftSettings {
-    /// Between two signs of life of a leader. Default 150 ms.
+    /// The leader's heartbeat interval. Default 150 ms.
     pub heartbeat: Duration,
-    /// A follower that hears nothing campaigns no earlier than this. Default 500 ms.
+    /// The minimum time without a heartbeat before a follower starts an election. Default 500 ms.
     pub election_min: Duration,
-    /// … and no later than this. Default 1000 ms.
+    /// The maximum time without a heartbeat before a follower starts an election. Default 1000 ms.
     pub election_max: Duration,
-    /// Entries from one snapshot to the next. Default 5000.
+    /// The number of entries between snapshots. Default 5000.
     pub snapshot_every: u64,
     /// Entries that stay in the log although a snapshot contains them, for followers and brokers that
     /// lag a little. Default 1000.
@@ -57,26 +58,27 @@ impl Default for RaftSettings {
     }
 }
 
-/// Where an entry lies in the metadata log.
+/// The position of an entry in the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LogPosition {
     pub(crate) offset: Offset,
     pub(crate) epoch: LeaderEpoch,
 }
 
-/// This controller's part in the quorum, as it knows it.
+/// This controller's current role in the quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Role {
     /// The Raft term.
     pub(crate) epoch: LeaderEpoch,
     /// Whether this controller leads in that term.
     pub(crate) leading: bool,
-    /// Who leads, where it is known, and its address.
+    /// The leader and its address, if known.
     pub(crate) leader: Option<(BrokerId, String)>,
-    /// No other controller can be elected before this moment, because a majority has heard of this one so recently.
-    /// Raft takes no proposals after it. `None`: it does not lead, or no majority has answered yet.
+    /// The end of the leader's lease. No other controller can be elected before then, because a majority has recently
+    /// acknowledged this one. Raft accepts no proposals afterwards. `None` if this controller does not lead, or no
+    /// majority has responded yet.
     pub(crate) lease_until: Option<Instant>,
-    /// Raft has stopped for good, on a failed disk or an entry that cannot be applied.
+    /// Why Raft has stopped permanently, such as a failed disk or an entry that cannot be applied.
     pub(crate) failed: Option<String>,
 }
 
@@ -93,9 +95,9 @@ pub(crate) struct RaftNode {
 }
 
 impl RaftNode {
-    /// Starts Raft over `log_dir`. `voters` are those of the configuration: who founds a quorum, and where its members
-    /// are looked for. Others reach this controller at `address`. A sole voter founds its quorum, or leads it, at once;
-    /// several find each other through their [`VoterDiscovery`]s, which must run.
+    /// Starts Raft on `log_dir`. `voters` is the configured list, which is used to bootstrap a quorum and to locate its
+    /// members. `address` is where others reach this controller. A sole voter bootstraps or leads its quorum
+    /// immediately. Several voters find each other through their [`VoterDiscovery`]s, which the caller must run.
     pub(crate) async fn start(
         identity: Arc<NodeIdentity>,
         log_dir: &Path,
@@ -147,22 +149,22 @@ impl RaftNode {
         })
     }
 
-    /// What asks the other voters.
+    /// The component that probes the other voters.
     pub(crate) fn voter_discovery(&self) -> &VoterDiscovery {
         &self.voter_discovery
     }
 
-    /// The committed image, after each change.
+    /// Watches the committed image.
     pub(crate) fn images(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.images.clone()
     }
 
-    /// This controller's part in the quorum, now.
+    /// This controller's current role in the quorum.
     pub(crate) fn role(&self) -> Role {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        // One that was left out when the quorum was recovered leads nobody.
+        // A controller that a quorum recovery left out does not count as a leader.
         let leading = metrics.state == ServerState::Leader && !self.voters.is_removed();
-        // Whoever takes no part remembers a leader of the past.
+        // A controller that is not participating in the quorum only remembers a stale leader.
         let leader = metrics
             .current_leader
             .filter(|_| leading || self.voter_discovery.takes_part())
@@ -190,7 +192,7 @@ impl RaftNode {
         }
     }
 
-    /// The member that Raft knows by this id; `None` where the log has not said yet who that is.
+    /// The node id for a Raft id; `None` if the log has not recorded it yet.
     pub(super) fn name(&self, metrics: &RaftMetrics<TypeConfig>, raft_id: u64) -> Option<BrokerId> {
         let members = metrics.membership_config.membership();
         let member = members.get_node(&raft_id);
@@ -199,12 +201,12 @@ impl RaftNode {
             .or_else(|| self.voters.name(raft_id))
     }
 
-    /// How long Raft goes without a majority before somebody else may lead.
+    /// How long a voter may go without responding before it counts as down: twice the maximum election timeout.
     pub(super) fn quorum_timeout(&self) -> Duration {
         self.quorum_timeout
     }
 
-    /// Resolves at the next change of anything that [`RaftNode::role`] tells.
+    /// Subscribes to changes of anything that [`RaftNode::role`] reports.
     pub(crate) fn role_changes(&self) -> RoleChanges {
         RoleChanges {
             metrics: self.raft.metrics(),
@@ -235,23 +237,24 @@ impl RaftNode {
     }
 }
 
-/// Wakes whoever follows a [`Role`].
+/// A subscription to changes of the [`Role`].
 pub(crate) struct RoleChanges {
     metrics: openraft::alias::WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
 }
 
 impl RoleChanges {
-    /// Waits for a change; false when Raft is gone. Cancelling it loses nothing.
+    /// Waits for a change. Returns false if Raft has stopped. Cancel safe.
     pub(crate) async fn changed(&mut self) -> bool {
         self.metrics.changed().await.is_ok()
     }
 }
 
-/// What openraft must be told (ms) so that a follower campaigns between `election_min` and `election_max` after
-/// it last heard of a leader. openraft samples a time from its own bounds *after* a lease that is as long as
-/// its upper bound: half of each here, and the sum lies between the mean of the two and the upper one.
+/// The election timeout range, in milliseconds, that makes an openraft follower start an election between
+/// `election_min` and `election_max` after the last heartbeat. openraft first waits for a lease as long as its upper
+/// bound, and *then* for a time sampled from the range. Halving both bounds puts the sum between their mean and
+/// `election_max`.
 ///
-/// No safety rests on it: who may lead is decided by votes, and who may decide by the claim.
+/// Safety does not depend on this: votes determine who leads, and the claim determines who decides.
 fn openraft_election(settings: &RaftSettings) -> Range<u64> {
     let half = |time: Duration| time.as_millis() as u64 / 2;
     half(settings.election_min)..half(settings.election_max)
@@ -264,16 +267,17 @@ fn config(settings: &RaftSettings) -> Result<Config, RaftStartError> {
         heartbeat_interval: settings.heartbeat.as_millis() as u64,
         election_timeout_min: election.start,
         election_timeout_max: election.end,
-        // The limit of one whole snapshot transfer.
+        // The timeout of a whole snapshot transfer.
         install_snapshot_timeout: 60_000,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(settings.snapshot_every),
         replication_lag_threshold: settings.snapshot_every.saturating_add(settings.keep_entries) * 2,
         max_in_snapshot_log_to_keep: settings.keep_entries,
         enable_pre_vote: Some(true),
-        // A restarted leader was away: somebody else may have decided meanwhile.
+        // A restarted leader must be elected again, because another controller may have been active in the meantime.
         enable_leader_restore: Some(false),
-        // A controller whose disk was restored from a copy is brought up to date. Else the leader would end by it, and
-        // the copy would vote on who is next. (Brokers follow no quorum that lacks what they have applied.)
+        // Let a controller whose disk was restored from a backup catch up. Otherwise the leader would stop when it sees
+        // the shorter log, and the stale controller would vote for its successor. (Brokers reject a quorum that lacks
+        // entries they have applied.)
         allow_log_reversion: Some(true),
         backoff: "50ms 100ms 200ms ...500ms".to_owned(),
         ..Config::default()

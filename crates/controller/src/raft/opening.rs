@@ -1,5 +1,5 @@
-//! Opens a controller's log and snapshots, and checks that they are whole, fit the directory's identity, and fit what the
-//! configuration says of the voters.
+//! Opens a controller's log and snapshots, and validates that they are complete and match the directory's identity and
+//! the configured voters.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -20,7 +20,7 @@ use crate::joins_quorum::BootstrapMode;
 use crate::quorum_recovery::{Activator, SupersessionWatch};
 use crate::removal;
 
-/// What Raft is started over.
+/// The storage and state that Raft starts with.
 pub(super) struct OpenedStorage {
     pub(super) store: LogStore,
     pub(super) machine: StateMachine,
@@ -30,7 +30,8 @@ pub(super) struct OpenedStorage {
     pub(super) supersession: SupersessionWatch,
 }
 
-/// Opens `directory` for this controller, whose configuration has these voters, and which others reach at this address.
+/// Opens `directory` for this controller. `configured` is its configured voter list, and `address` is where others
+/// reach it.
 pub(super) async fn open(
     identity: &NodeIdentity,
     directory: &Path,
@@ -98,8 +99,8 @@ pub(super) async fn open(
     }
 }
 
-/// By which id Raft knows this controller. Commit b4c8e7f left logs in which that is the `node.id`; whoever is blank now is
-/// known by its directory from here on.
+/// Determines this controller's Raft id. Logs written by commit b4c8e7f use the `node.id`. A blank controller gets an
+/// id derived from its directory id.
 async fn raft_id(
     identity: &NodeIdentity,
     store: &LogStore,
@@ -116,7 +117,7 @@ async fn raft_id(
     Ok(id)
 }
 
-/// Refuses a log beside another directory's `meta.properties`.
+/// Rejects a log whose `meta.properties` belongs to a different directory.
 fn check_directory(
     identity: &NodeIdentity,
     directory: &Path,
@@ -134,7 +135,7 @@ fn check_directory(
     let is_known_by_directory = store.raft_id().is_some();
     let expected = match logged.or_else(pinned) {
         Some(expected) if expected != identity.directory_id => Some(expected),
-        // Its log does not name it yet, or not any more.
+        // The log does not list this controller yet, or no longer does.
         None if is_known_by_directory && !is_raft_id_of(raft_id, identity.directory_id) => None,
         _ => return Ok(()),
     };
@@ -146,14 +147,14 @@ fn check_directory(
     })
 }
 
-/// Refuses a list of voters that was edited in the hope of changing the quorum. Once the quorum has changed, the lists of
-/// the files only say where controllers may be found.
+/// Rejects a configured voter list that differs from the initial membership, because editing the list cannot change the
+/// quorum. After a membership change, the configured list is used only to locate controllers.
 fn check_list(
     directory: &Path,
     configured: &[(BrokerId, String)],
     members: &StoredMembership,
 ) -> Result<(), RaftStartError> {
-    // The first entry is the founder's list.
+    // The first entry holds the initial membership.
     let is_founders = members.log_id().is_some_and(|id| id.index == 0);
     let members = members.membership();
     let voters: BTreeSet<u64> = members.voter_ids().collect();
@@ -184,7 +185,7 @@ pub(super) fn now_ms() -> i64 {
     now.map_or(0, |since| since.as_millis() as i64)
 }
 
-/// Opens log and snapshots and checks that together they are whole. Blocking.
+/// Opens the log and snapshots, and checks that together they have no gap. Blocking.
 pub(super) fn open_files(
     directory: &Path,
 ) -> Result<(LogStore, StateMachine, BootstrapMode), RaftStartError> {

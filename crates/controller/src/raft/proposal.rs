@@ -1,4 +1,4 @@
-//! Proposing entries for the metadata log, and what becomes of each.
+//! Proposes entries for the metadata log and reports their outcome.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -15,12 +15,12 @@ use super::node::{LogPosition, RaftNode};
 use super::state_machine::position;
 use super::types::{Command, Responder, TypeConfig};
 
-/// How a proposal ended without being applied.
+/// Why a proposal was not applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ProposalError {
     /// It never reached the log.
     NotLeader,
-    /// Leadership was lost while it was in flight: it may be committed, or not.
+    /// Leadership was lost while it was in flight. It may or may not be committed.
     Unknown,
 }
 

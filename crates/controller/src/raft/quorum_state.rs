@@ -1,12 +1,12 @@
-//! The small file beside the metadata log that holds what Raft must not forget: the vote, the last
-//! purged entry, a hint of the last committed one, and which directory holds the vote of each voter.
+//! The `quorum-state` file next to the metadata log, which holds Raft's durable state: the vote, the last purged entry,
+//! a hint of the last committed entry, and each voter's directory.
 //!
-//! Two lines of text: JSON with a format version, and the CRC-32C of the first line. Replaced as a whole:
-//! a second file is written and synced, the two change places, and the directory is synced. Both files and the
-//! directory stay open, so that a process without a free file descriptor can still vote.
+//! It has two lines: JSON with a format version, and the CRC-32C of the first line. To replace it atomically, a spare
+//! file is written and synced, the two files are exchanged, and the directory is synced. Both files and the directory
+//! stay open, so that a process that is out of file descriptors can still vote.
 //!
-//! A release that does not know the directories leaves them out when it writes: what happened to the voters'
-//! disks under it is not judged afterwards, and they are learnt anew.
+//! An older release drops the voters' directories when it writes the file. They are then learned again, and any disk
+//! replacement in the meantime goes undetected.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -22,12 +22,12 @@ use super::types::{LogId, Vote};
 
 /// The file's name, as in KRaft.
 const FILE_NAME: &str = "quorum-state";
-/// The second file. Whoever opens the log removes it, as it does with whatever a crash has left half written.
+/// The spare file. Opening the log removes it, like any other temporary file that a crash left behind.
 const SPARE_NAME: &str = "quorum-state.tmp";
 /// The newest format.
 const FORMAT_VERSION: u32 = 2;
-/// What a state without `raft_id` is written as: commit b4c8e7f reads it. It would vote for another member than one that
-/// has a `raft_id`.
+/// The format version of a state without `raft_id`, which commit b4c8e7f can read. That release must not read a state
+/// with a `raft_id`, because it would vote as a different member.
 const WITHOUT_RAFT_ID: u32 = 1;
 const CRC_PREFIX: &str = "crc32c=";
 
@@ -37,16 +37,15 @@ pub(crate) enum QuorumStateError {
     /// The file cannot be read or written.
     #[error("{path}: {source}", path = path.display())]
     Io {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
-    /// The file is there but not whole. A controller that forgot its vote could vote twice, so it
-    /// must not start.
+    /// The file is damaged. A controller that has lost its vote could vote twice, so it must not start.
     #[error("{path} is damaged: {what}; a controller without its vote must not start", path = path.display())]
     Damaged {
-        /// Which file.
+        /// The file.
         path: PathBuf,
         /// What is wrong.
         what: String,
@@ -54,26 +53,26 @@ pub(crate) enum QuorumStateError {
     /// Written by a newer version.
     #[error("{path} has format version {found}; this binary reads up to {FORMAT_VERSION}", path = path.display())]
     FormatVersion {
-        /// Which file.
+        /// The file.
         path: PathBuf,
         /// The file's version.
         found: u32,
     },
 }
 
-/// Everything in the file.
+/// The contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct QuorumState {
-    /// By which id Raft knows this controller; `None`: by its `node.id`.
+    /// This controller's Raft id; `None` means that its `node.id` is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) raft_id: Option<u64>,
     /// The last vote given, with its term.
     pub(crate) vote: Option<Vote>,
     /// The last entry that was removed from the front of the log.
     pub(crate) purged: Option<LogId>,
-    /// An entry known to be committed: where a restart may apply up to. It may lag.
+    /// An entry known to be committed, up to which a restart may apply the log. It may lag the real commit index.
     pub(crate) committed: Option<LogId>,
-    /// The directories that hold the voters' votes, as far as they are known.
+    /// The known directories of the voters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) voters: Vec<PinnedVoter>,
 }
@@ -149,12 +148,12 @@ impl QuorumState {
     }
 }
 
-/// Replaces the state in a directory, and holds what that takes.
+/// Writes the quorum state, and keeps the files for that open.
 #[derive(Debug)]
 pub(crate) struct QuorumStateFile {
     path: PathBuf,
     spare_path: PathBuf,
-    /// `None` where the file system cannot make two files change places: each write then opens its own.
+    /// `None` if the file system cannot exchange two files atomically. Each write then opens its own file.
     held: Option<OpenFiles>,
 }
 
@@ -166,7 +165,7 @@ struct OpenFiles {
 }
 
 impl QuorumStateFile {
-    /// For the state in `directory`, which is `state` now.
+    /// Opens the files in `directory`. If there is no state file yet, it is created with `state`.
     pub(crate) fn open(directory: &Path, state: &QuorumState) -> Result<Self, QuorumStateError> {
         let (path, spare_path) = (directory.join(FILE_NAME), directory.join(SPARE_NAME));
         let failed = |source| QuorumStateError::Io {
@@ -274,7 +273,7 @@ mod tests {
             file.store(&state).expect("stored");
             assert_eq!(QuorumState::load(dir.path()).expect("loaded"), state);
         }
-        // Where two files cannot change places.
+        // Simulate a file system that cannot exchange files.
         file.held = None;
         for state in [QuorumState::default(), some_state()] {
             file.store(&state).expect("stored");

@@ -28,12 +28,12 @@ pub(crate) struct ReplicaView {
     pub(crate) directory_id: DirectoryId,
     pub(crate) voter: bool,
     pub(crate) log_end: Offset,
-    /// How long ago it last answered.
+    /// The time since its last response.
     pub(crate) last_seen: Option<Duration>,
 }
 
 impl RaftNode {
-    /// How each member of the quorum stands.
+    /// The status of the quorum and each of its members.
     pub(crate) fn quorum(&self) -> QuorumView {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let members = metrics.membership_config.membership();

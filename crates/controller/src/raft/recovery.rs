@@ -1,7 +1,7 @@
-//! Replaces the metadata log of a stopped controller by one that has this controller as its only voter.
+//! Replaces the metadata log of a stopped controller with one that has this controller as its only voter.
 //!
-//! The lost voters may have used any later offset or term, so both continue far ahead. The controller also gets another Raft id,
-//! so that no message of the old quorum is addressed to it.
+//! The lost voters may have used any later offset or term, so the new log skips far ahead in both. The controller also
+//! gets a new Raft id, so that no message from the old quorum is addressed to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,13 +26,13 @@ use crate::quorum_recovery::Activator;
 use crate::quorum_recovery::activation::PendingRecovery;
 use crate::quorum_recovery::selection::ControllerMetadata;
 
-/// More entries than the lost voters can have written since anybody heard of them, and than old ones that come back will
-/// write before they hear of the new quorum.
+/// The number of offsets that the new log skips. It exceeds what the lost voters can have written unobserved, or can
+/// write if they return, before they learn of the new quorum.
 pub(super) const ENTRIES_AHEAD: u64 = 1 << 32;
 /// A random number of entries below this is skipped in addition, so that two recoveries do not share offsets. Offsets stay
 /// exact in JSON and in metrics (below 2^53) for 500 recoveries.
 const RANDOM_ENTRIES: u64 = 1 << 44;
-/// More elections than the lost voters can have had.
+/// The number of terms that the new log skips. It exceeds the number of elections that the lost voters can have held.
 const TERMS_AHEAD: u64 = 1 << 20;
 
 /// Why the metadata log could not be read or replaced.
@@ -44,23 +44,23 @@ pub enum RecoveryError {
     /// The metadata cannot be carried over.
     #[error(transparent)]
     Metadata(#[from] RecoveredImageError),
-    /// The new log cannot be written. The old one is as it was.
+    /// The new log cannot be written. The old one is unchanged.
     #[error("the new metadata log cannot be written: {0}")]
     Io(#[from] io::Error),
 }
 
-/// The log of a controller that does not run. No other process can open it meanwhile.
+/// The log of a stopped controller, locked against other processes.
 pub(crate) struct StoppedLog {
     store: LogStore,
-    /// The highest that this controller has heard of.
+    /// The highest term that this controller has seen.
     term: u64,
     members: BTreeMap<BrokerId, Voter>,
     image: Arc<ClusterImage>,
 }
 
 impl StoppedLog {
-    /// Opens the log and applies all of it, because an entry that is not known to be committed may have been. `None` if the
-    /// directory has no log.
+    /// Opens the log and applies all of it, because any entry may have been committed without this controller's
+    /// knowledge. Returns `None` if the directory has no log.
     pub(crate) async fn open(log_dir: &Path) -> Result<Option<Self>, RecoveryError> {
         finish_interrupted_exchange(log_dir)?;
         let directory = log_dir.join(LOG_NAME);
@@ -125,7 +125,7 @@ pub(crate) struct NewLog {
 }
 
 impl NewLog {
-    /// Puts this log in the place of `old`. Returns where that one is kept.
+    /// Replaces `old` with this log. Returns the path at which the old log is kept.
     pub(crate) async fn write(
         self,
         log_dir: &Path,
@@ -169,7 +169,7 @@ impl NewLog {
         };
         let (current, new) = (log_dir.join(LOG_NAME), staging_directory(log_dir));
         if new.exists() {
-            // Of an attempt that was interrupted: it may be either log.
+            // An interrupted attempt left this directory. Keep it, because it may hold either the old or the new log.
             std::fs::rename(&new, free_name(log_dir))?;
         }
         let mut store = LogStore::open(&new, now_ms()).map_err(RaftStartError::from)?;
@@ -187,7 +187,7 @@ impl NewLog {
             finish_interrupted_exchange(log_dir)?;
             return Ok(None);
         };
-        // It writes its state by the file's name, so not later.
+        // Close the old log before it is renamed, because it writes its state file by path.
         old.close().await?;
         Ok(Some(exchange(log_dir, &new, &current)?))
     }
@@ -197,7 +197,7 @@ fn staging_directory(log_dir: &Path) -> PathBuf {
     log_dir.join(format!("{LOG_NAME}.recovered"))
 }
 
-/// Puts `new` in the place of `current`, and says where that one is now.
+/// Replaces `current` with `new`, and returns the path at which the old log is kept.
 fn exchange(log_dir: &Path, new: &Path, current: &Path) -> io::Result<PathBuf> {
     let kept = free_name(log_dir);
     match renameat_with(CWD, new, CWD, current, RenameFlags::EXCHANGE) {
@@ -223,7 +223,7 @@ pub(super) fn finish_interrupted_exchange(log_dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A name for a log that is put aside: no broker that shares the directory takes it for a partition.
+/// An unused name for a replaced log. A broker that shares the directory does not mistake it for a partition.
 fn free_name(log_dir: &Path) -> PathBuf {
     let names = (1..).map(|n| log_dir.join(format!("{LOG_NAME}.before-recovery.{n}")));
     { names }.find(|name| !name.exists()).expect("numbers do not end")

@@ -1,5 +1,5 @@
-//! The receiving end of Raft between controllers. Every message is checked for cluster, node, directory, protocol
-//! version and feature levels before Raft sees it.
+//! The server side of Raft between controllers. It validates each message's cluster, node, directory, protocol version
+//! and feature levels before passing it to Raft.
 
 use std::sync::Arc;
 
@@ -34,8 +34,8 @@ pub(crate) struct RaftService {
 }
 
 impl RaftService {
-    /// Serves `raft`, whose committed `images` say which levels a controller has to know; snapshots that arrive are
-    /// collected in `snapshots`.
+    /// Creates the service for `raft`. The committed `images` determine the feature levels that a caller must support.
+    /// Incoming snapshots are written to `snapshots`.
     pub(crate) fn new(
         identity: Arc<NodeIdentity>,
         voters: Arc<Voters>,

@@ -5,9 +5,8 @@
 //! | frame: MetadataEntry … | u32::MAX | CRC-32C u32 of everything before
 //! ```
 //!
-//! A frame is its length as u32 and its bytes; numbers are big-endian. Files are named as KRaft names
-//! them, by the offset after the last one they contain and its epoch, and appear whole (write, fsync,
-//! rename, fsync the directory).
+//! A frame is a u32 length followed by its bytes, and numbers are big-endian. As in KRaft, a file is named after its
+//! exclusive end offset and its epoch. Files are created atomically (write, fsync, rename, fsync the directory).
 
 use std::fmt;
 use std::fs::File;
@@ -26,7 +25,7 @@ use super::types::SnapshotMeta;
 const MAGIC: &[u8; 8] = b"OTTLSNAP";
 const FORMAT_VERSION: u32 = 1;
 const END: u32 = u32::MAX;
-/// Longest frame that is read: far above the largest entry that is written.
+/// The maximum frame length, far above the largest entry that is written.
 const MAX_FRAME: u32 = 64 << 20;
 const EXTENSION: &str = "checkpoint";
 const INCOMING: &str = "incoming-snapshot";
@@ -39,23 +38,23 @@ pub(crate) enum SnapshotFileError {
     /// The file cannot be read or written.
     #[error("snapshot {path}: {source}", path = path.display())]
     Io {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
     /// Written by a newer version.
     #[error("snapshot {path} has format version {found}; this binary reads up to {FORMAT_VERSION}", path = path.display())]
     FormatVersion {
-        /// Which file.
+        /// The file.
         path: PathBuf,
         /// The file's version.
         found: u32,
     },
-    /// The file is not whole, or not a snapshot.
+    /// The file is damaged or is not a snapshot.
     #[error("snapshot {path} is damaged: {what}", path = path.display())]
     Damaged {
-        /// Which file.
+        /// The file.
         path: PathBuf,
         /// What is wrong.
         what: String,
@@ -95,7 +94,7 @@ impl SnapshotFile {
         }
     }
 
-    /// Bytes of the file.
+    /// The file's size in bytes.
     pub(crate) fn length(&self) -> u64 {
         self.length
     }
@@ -173,7 +172,7 @@ pub(crate) struct SnapshotDirectory {
 }
 
 impl SnapshotDirectory {
-    /// The directory of the metadata log.
+    /// Uses the metadata log's directory.
     pub(crate) fn new(directory: PathBuf) -> Self {
         Self { directory }
     }
@@ -205,7 +204,7 @@ impl SnapshotDirectory {
         }
     }
 
-    /// Gives a whole file its final name, unless it has it already, and removes older ones. Blocking.
+    /// Renames a complete file to its final name, if necessary, and removes older snapshots. Blocking.
     pub(crate) fn install(
         &self,
         snapshot: &SnapshotFile,
@@ -227,8 +226,7 @@ impl SnapshotDirectory {
         self.publish(&temp, meta)
     }
 
-    /// The newest snapshot that is whole, with the image it holds. Leftovers of interrupted transfers
-    /// are removed. Blocking.
+    /// Loads the newest intact snapshot and its image, and removes the leftovers of interrupted transfers. Blocking.
     pub(crate) fn newest(
         &self,
     ) -> Result<Option<(SnapshotFile, SnapshotMeta, ClusterImage)>, SnapshotFileError> {
@@ -293,7 +291,7 @@ impl SnapshotDirectory {
     }
 }
 
-/// A snapshot on its way from the leader; removed when it is dropped unfinished.
+/// A snapshot that is being received from the leader. Dropping it unfinished deletes the file.
 #[derive(Debug)]
 pub(crate) struct IncomingSnapshot {
     path: PathBuf,
@@ -301,7 +299,7 @@ pub(crate) struct IncomingSnapshot {
 }
 
 impl IncomingSnapshot {
-    /// Adds a piece. Blocking.
+    /// Appends a chunk. Blocking.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), SnapshotFileError> {
         let result = self.file.as_mut().map_or(Ok(()), |file| file.write_all(bytes));
         result.map_err(|source| SnapshotFileError::Io {
@@ -310,7 +308,7 @@ impl IncomingSnapshot {
         })
     }
 
-    /// The whole file, on disk. Blocking.
+    /// Syncs the file and opens it for reading. Blocking.
     pub(crate) fn finish(mut self) -> Result<SnapshotFile, SnapshotFileError> {
         let synced = self.file.as_ref().map_or(Ok(()), File::sync_all);
         synced.map_err(|source| SnapshotFileError::Io {
@@ -357,7 +355,7 @@ fn write_file(path: &Path, meta: &SnapshotMeta, image: &ClusterImage) -> io::Res
     output.inner.get_ref().sync_all()
 }
 
-/// Reads or writes while it adds up the checksum.
+/// A reader or writer that computes a running checksum.
 struct ChecksummedIo<T> {
     inner: T,
     crc: u32,
@@ -392,7 +390,7 @@ impl<R: Read> ChecksummedIo<R> {
         Ok(u32::from_be_bytes(bytes))
     }
 
-    /// The next frame, `None` at the end mark. `file_length` bounds what a damaged length may claim.
+    /// Reads the next frame, or `None` at the end marker. `file_length` limits the allocation for a damaged length.
     fn read_frame(&mut self, file_length: u64) -> io::Result<Option<Vec<u8>>> {
         let length = self.read_u32()?;
         if length == END {
@@ -410,7 +408,7 @@ impl<R: Read> ChecksummedIo<R> {
     }
 }
 
-/// Reads a shared file from its beginning without moving anybody else's position.
+/// Reads a shared file from the start without changing its file position.
 struct FileReader<'a> {
     file: &'a File,
     at: u64,

@@ -1,4 +1,4 @@
-//! Why a controller's Raft does not start, and what to do.
+//! The errors with which a controller's Raft fails to start.
 
 use std::path::PathBuf;
 
@@ -10,13 +10,13 @@ use super::log_store::LogStoreError;
 /// Why a controller's Raft could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum RaftStartError {
-    /// The timings contradict each other.
+    /// The timeouts are inconsistent.
     #[error("Raft timings: {0}")]
     Settings(#[from] openraft::ConfigError),
     /// The directory cannot be used.
     #[error("{0}")]
     Storage(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// What the log was cut to begins after what the snapshot contains.
+    /// Entries are missing between the snapshot and the log, or committed entries are missing at its end.
     #[error(
         "{directory} has lost entries of the metadata log: {what}; a controller must not vote without them: put back \
          the disk that has them all, or leave this controller stopped while the others go on",
@@ -28,7 +28,7 @@ pub enum RaftStartError {
         /// What is missing.
         what: String,
     },
-    /// The configuration names other voters than the log.
+    /// The configured voters differ from those in the log.
     #[error(
         "controller.quorum.voters names the voters {file}, and the quorum of {directory} has the voters {log}: a list \
          in a file changes no quorum; set controller.quorum.voters={list}, with the addresses that they have now, on \
@@ -39,14 +39,14 @@ pub enum RaftStartError {
         directory = directory.display()
     )]
     OtherVoters {
-        /// Where the log is.
+        /// The log's directory.
         directory: PathBuf,
-        /// The voters of the log, and where they were at its founding.
+        /// The voters in the log, each with its configured address or else its address at bootstrap.
         log: Vec<(BrokerId, String)>,
-        /// Those of the configuration.
+        /// The configured voters.
         file: Vec<BrokerId>,
     },
-    /// The log was written by another directory's voter.
+    /// The log belongs to a different directory id from the one in `meta.properties`.
     #[error(
         "the metadata log in {directory} belongs to directory {expected} of controller {node}, and meta.properties \
          beside it names directory {found}: put back the meta.properties that it was written with",
@@ -54,13 +54,13 @@ pub enum RaftStartError {
         expected = expected.map_or_else(|| "(not known)".to_owned(), |id| id.to_string())
     )]
     OtherDirectory {
-        /// Where the log is.
+        /// The log's directory.
         directory: PathBuf,
-        /// Whose it is.
+        /// This controller's id.
         node: BrokerId,
-        /// The directory that votes for it, where that is known.
+        /// The directory id that the log belongs to, if known.
         expected: Option<DirectoryId>,
-        /// The one that was formatted.
+        /// The directory id in `meta.properties`.
         found: DirectoryId,
     },
     /// Raft did not start.

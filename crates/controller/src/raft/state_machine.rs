@@ -1,7 +1,7 @@
-//! Raft's state machine: the cluster image, folded entry by entry and published after each.
+//! Raft's state machine, which applies each entry to the cluster image and publishes the result.
 //!
-//! The image lives in memory; what is durable are snapshots and the log. A snapshot is written from a
-//! clone of the image in the background, while entries go on being applied.
+//! The image is in memory; only the snapshots and the log are durable. A snapshot is written in the background from a
+//! clone of the image, while entries continue to be applied.
 
 use std::io;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ struct State {
 }
 
 impl StateMachine {
-    /// Starts from the newest snapshot in the directory, where there is one. Blocking.
+    /// Starts from the newest snapshot in the directory, if there is one. Blocking.
     pub(crate) fn open(snapshots: SnapshotDirectory) -> io::Result<Self> {
         let (applied, current) = match snapshots.newest()? {
             Some((file, meta, image)) => (
@@ -68,7 +68,7 @@ impl StateMachine {
         })
     }
 
-    /// The committed image, after each change.
+    /// Watches the committed image.
     pub(crate) fn watch(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.published.subscribe()
     }
@@ -78,7 +78,7 @@ impl StateMachine {
         self.applied.last
     }
 
-    /// Folds one entry into the image.
+    /// Applies one entry to the image.
     pub(super) fn apply_entry(&mut self, entry: &Entry) -> io::Result<()> {
         let id = entry.log_id();
         let record = match &entry.payload {
@@ -106,7 +106,8 @@ impl StateMachine {
     }
 }
 
-/// Says what an entry holds in vain. Once: the next start begins with a snapshot, sooner or later.
+/// Logs and counts the records of an entry that were skipped. A restart reports them again only until a snapshot covers
+/// the entry.
 fn tell_contradictions(offset: Offset, contradictions: &[String]) {
     if let Some(first) = contradictions.first() {
         metrics::counter!(CONTRADICTIONS).increment(contradictions.len() as u64);
@@ -119,7 +120,7 @@ fn tell_contradictions(offset: Offset, contradictions: &[String]) {
     }
 }
 
-/// A log id in the metadata log's own terms.
+/// Converts a Raft log id to an offset and a leader epoch.
 pub(crate) fn position(id: LogId) -> Result<(Offset, LeaderEpoch), CodecError> {
     let term = id.leader_id.term;
     let offset = i64::try_from(id.index).map_err(|_| CodecError::Index(id.index))?;

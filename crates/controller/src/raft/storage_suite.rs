@@ -1,5 +1,5 @@
-//! The consensus library's own conformance suite, over our log store and state machine, and what it
-//! does not look at: that everything survives a restart.
+//! Runs the consensus library's conformance suite against the log store and state machine, and tests what the suite
+//! omits: that everything survives a restart.
 
 use openraft::entry::RaftEntry;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
@@ -125,7 +125,7 @@ async fn a_crash_while_a_snapshot_replaces_the_log_is_healed() {
     let before = std::fs::read(&pointers).expect("read");
     store.purge(log_id(3, 49)).await.expect("purged");
     store.close().await.expect("closed");
-    // The log was replaced, its pointer not yet written.
+    // Simulate a crash after the log was replaced but before the quorum state was written.
     std::fs::write(&pointers, before).expect("written");
 
     let mut store = LogStore::open(dir.path(), 0).expect("opens again");

@@ -1,8 +1,9 @@
-//! How the quorum changes: one controller at a time (KIP-853). Pure: a list of members in, the next one out.
+//! Computes membership changes, one controller at a time (KIP-853). The functions are pure: each maps a membership to
+//! the next.
 //!
-//! A newcomer first follows the log without a vote; whoever leads lets it vote once it has what the others have. So an
-//! addition that its leader does not live to finish is finished by the next one. Two lists that follow each other differ
-//! by one vote, and any majority of the one meets any majority of the other.
+//! A new controller first joins as a learner, and the leader promotes it to voter once it has caught up. If the leader
+//! fails in between, the next leader completes the addition. Consecutive memberships differ by at most one voter, so
+//! any two of their majorities overlap.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,31 +11,31 @@ use protocol::{BrokerId, DirectoryId};
 
 pub use super::types::{Membership, Voter};
 
-/// Why the members stay as they are.
+/// Why a membership change is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VoterChangeError {
-    /// A node id stands for one disk at a time.
+    /// The node id is already in the quorum with a different directory.
     #[error(
         "controller {node_id} is in the quorum with directory {directory}: where that disk is gone for good, remove it \
          first"
     )]
     Duplicate {
-        /// The newcomer's id.
+        /// The new controller's id.
         node_id: BrokerId,
-        /// The disk that has it.
+        /// The directory of the existing member.
         directory: String,
     },
-    /// Nobody is to be removed.
+    /// The controller to remove is not a member.
     #[error("controller {node_id}{of} is not in the quorum: {members}", of = of_directory(*.directory))]
     NotFound {
-        /// Who was named.
+        /// The requested node id.
         node_id: BrokerId,
-        /// With which disk.
+        /// The requested directory.
         directory: Option<DirectoryId>,
-        /// Who is in the quorum, for people.
+        /// The current members, formatted for the message.
         members: String,
     },
-    /// Somebody has to vote.
+    /// The last voter cannot be removed.
     #[error("controller {0} is the only one that votes: add another one first")]
     Last(BrokerId),
 }
@@ -43,13 +44,13 @@ fn of_directory(directory: Option<DirectoryId>) -> String {
     directory.map_or_else(String::new, |id| format!(" with directory {id}"))
 }
 
-/// Who votes. A list of an earlier version may be a joint one.
+/// The Raft ids of the voters. A membership written by an earlier version may be a joint configuration.
 pub fn voter_ids(members: &Membership) -> BTreeSet<u64> {
     members.voter_ids().collect()
 }
 
-/// The members with `voter` following the log; `None` where it does already, or votes. `directories` are those of members
-/// of which the log tells none.
+/// Adds `voter` as a learner. Returns `None` if it is already a member. `directories` supplies the directories that the
+/// log does not record.
 pub fn join(
     members: &Membership,
     directories: &BTreeMap<BrokerId, DirectoryId>,
@@ -74,14 +75,14 @@ pub fn join(
     Ok(Some(next(voter_ids(members), nodes)))
 }
 
-/// The members with this one voting.
+/// Promotes a learner to voter. Returns `None` if `raft_id` is not a learner.
 pub fn promote(members: &Membership, raft_id: u64) -> Option<Membership> {
     let mut voters = voter_ids(members);
     let follows = members.get_node(&raft_id).is_some();
     (follows && voters.insert(raft_id)).then(|| next(voters, nodes(members)))
 }
 
-/// The members without the controller `node_id`; where a directory is named, only if it runs on that.
+/// Removes the controller `node_id`. If a directory is given, it must match the member's known directory.
 pub fn leave(
     members: &Membership,
     directories: &BTreeMap<BrokerId, DirectoryId>,
@@ -108,7 +109,7 @@ pub fn leave(
     Ok(next(voters, nodes))
 }
 
-/// Who of the voters keeps their majority from answering: empty where `answering` are one.
+/// The voters that do not respond, if the `answering` ones are not a majority; otherwise an empty list.
 pub fn missing_majority(members: &Membership, answering: &BTreeSet<u64>) -> Vec<BrokerId> {
     let voters = voter_ids(members);
     if voters.intersection(answering).count() > voters.len() / 2 {
@@ -197,7 +198,7 @@ mod tests {
     #[test]
     fn who_leaves_is_meant_by_its_disk() {
         let (directory, pinned) = (DirectoryId::random(), DirectoryId::random());
-        // Commit b4c8e7f founded with the second one.
+        // The second member is in the format that commit b4c8e7f wrote at bootstrap.
         let of_first_release = Voter {
             address: "h:102".to_owned(),
             ..Voter::default()
@@ -228,7 +229,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is asked for, in whatever order: two majorities of lists that follow each other share a voter.
+        /// For any sequence of changes, any two majorities of consecutive memberships share a voter.
         #[test]
         fn majorities_meet(steps in proptest::collection::vec((0..3u8, 0..5usize, 0..3usize), 1..40)) {
             let disks: Vec<Vec<_>> = (0..5)

@@ -1,11 +1,13 @@
-//! Who the members of the quorum are: each by its id *and* the directory that holds its vote, and where it is reached.
+//! The members of the quorum and their addresses. A member is identified by its node id *and* the directory that holds
+//! its vote.
 //!
-//! The metadata log says both, and Raft knows a member by its directory ([`raft_id_of`]): a disk that was formatted anew
-//! under an old id has forgotten its vote, and is no voter. Commit b4c8e7f founded quorums by ids alone. There every
-//! controller for itself pins, beside the log, which directory belongs to an id: when a voter that has a log first greets.
+//! The metadata log records both, and a member's Raft id is derived from its directory ([`raft_id_of`]). A disk that
+//! was reformatted under an old node id has lost its vote, so it is not a voter. Commit b4c8e7f bootstrapped quorums
+//! with node ids only. In those quorums, each controller pins a voter's directory locally, next to the log, at the
+//! first hello from that voter once it has a log.
 //!
-//! A member's address is that of this node's own configuration; where nobody answers there, the one that the member
-//! itself tells, and the one of the log take their turn. Whoever answers is checked by name each time.
+//! A member's address comes from this node's configuration. If it does not respond there, the address that it reports
+//! itself and the address in the log are tried in turn. The responding node's identity is validated on every call.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,11 +19,11 @@ use protocol::{BrokerId, DirectoryId};
 use super::types::{Voter, is_raft_id_of};
 use crate::identity::{HandshakeError, NodeIdentity, Peer};
 
-/// The members, as this controller knows them; shared by all that talk to them.
+/// This controller's view of the members, shared by everything that calls them.
 pub(crate) struct Voters {
     own: BrokerId,
     own_directory: DirectoryId,
-    /// By which id Raft knows this controller.
+    /// This controller's Raft id.
     own_raft_id: u64,
     /// Where others reach this controller.
     own_address: String,
@@ -32,16 +34,16 @@ pub(crate) struct Voters {
 
 #[derive(Default)]
 struct KnownVoters {
-    /// Whom Raft's ids mean, as the log has said.
+    /// The node id for each Raft id, from the log.
     names: BTreeMap<u64, BrokerId>,
-    /// The directories of members, as the log says.
+    /// The members' directories, from the log.
     logged: BTreeMap<BrokerId, DirectoryId>,
-    /// The directories of voters of which the log says none.
+    /// The directories of voters for which the log records none.
     pinned: BTreeMap<BrokerId, DirectoryId>,
-    /// Who answers under a voter's id with another directory.
+    /// Nodes that respond with a voter's id but a different directory.
     strangers: BTreeMap<BrokerId, DirectoryId>,
     places: BTreeMap<BrokerId, VoterAddresses>,
-    /// Why this controller is in the quorum no more.
+    /// Why this controller is no longer in the quorum.
     removed: Option<String>,
 }
 
@@ -54,21 +56,21 @@ impl KnownVoters {
     }
 }
 
-/// Where a member may be reached.
+/// The candidate addresses of a member.
 #[derive(Default)]
 struct VoterAddresses {
-    /// As the metadata log says.
+    /// The address in the metadata log.
     member: String,
-    /// As the member says itself.
+    /// The address that the member reports.
     told: String,
-    /// The address in use; `None`: the first there is.
+    /// The address in use; `None` means the first candidate.
     current: Option<String>,
-    /// The member has answered there.
+    /// Whether the member has responded at the current address.
     proven: bool,
 }
 
 impl VoterAddresses {
-    /// In the order in which they are tried.
+    /// The addresses in the order in which they are tried.
     fn candidates(&self, configured: Option<&String>) -> Vec<String> {
         let mut all: Vec<String> = Vec::with_capacity(3);
         for address in configured.into_iter().chain([&self.told, &self.member]) {
@@ -90,7 +92,7 @@ impl fmt::Debug for Voters {
 }
 
 impl Voters {
-    /// Those of the configuration, and the directories that were pinned before. Others reach this controller at
+    /// Starts from the configured voters and the directories that were pinned earlier. Others reach this controller at
     /// `own_address`.
     pub(crate) fn new(
         identity: &NodeIdentity,
@@ -112,7 +114,7 @@ impl Voters {
         }
     }
 
-    /// By which id Raft knows this controller.
+    /// This controller's Raft id.
     pub(crate) fn own_raft_id(&self) -> u64 {
         self.own_raft_id
     }
@@ -131,7 +133,7 @@ impl Voters {
         all
     }
 
-    /// These directories are pinned now, durably; and these answer in the place of a voter.
+    /// Sets the durably pinned directories, and the nodes that respond with a voter's id but a different directory.
     pub(crate) fn know(
         &self,
         pinned: BTreeMap<BrokerId, DirectoryId>,
@@ -142,28 +144,28 @@ impl Voters {
         known.strangers = strangers;
     }
 
-    /// Why this controller is in the quorum no more, where others have said so.
+    /// Why this controller is no longer in the quorum, if other nodes have reported that.
     pub(crate) fn removed(&self) -> Option<String> {
         self.known.lock().removed.clone()
     }
 
-    /// Whether this controller is in the quorum no more.
+    /// Whether this controller is no longer in the quorum.
     pub(crate) fn is_removed(&self) -> bool {
         self.known.lock().removed.is_some()
     }
 
-    /// Others have said why it is in the quorum no more, or that it is.
+    /// Records why this controller is no longer in the quorum, or `None` if it is a member.
     pub(crate) fn set_removed(&self, why: Option<String>) {
         self.known.lock().removed = why;
     }
 
-    /// The directories that are pinned: those that the log does not tell.
+    /// The pinned directories, which the log does not record.
     pub(crate) fn pinned(&self) -> BTreeMap<BrokerId, DirectoryId> {
         self.known.lock().pinned.clone()
     }
 
-    /// The greeting for another member: it names the directory that it must run on, and where this one answers. `raft_id`
-    /// is whom a message of Raft's is meant for.
+    /// Builds the hello for another member. It has the directory that the member must run on, and this controller's
+    /// address. `raft_id` is the addressee of a Raft message.
     pub(crate) fn hello(
         &self,
         identity: &NodeIdentity,
@@ -180,9 +182,9 @@ impl Voters {
         hello
     }
 
-    /// Checks who sends a message of Raft's, and for whom it is: a voter calls from its own directory; and a blank
-    /// controller takes part only where its own is known, because who has voted before must not vote without
-    /// remembering it.
+    /// Validates the sender and the addressee of a Raft message. A voter must call from its own directory. A blank
+    /// controller participates only if the caller knows its directory, because a controller that has lost its vote must
+    /// not vote again.
     pub(crate) fn check(
         &self,
         caller: &Peer,
@@ -205,8 +207,8 @@ impl Voters {
                 directory: self.own_directory,
             });
         }
-        // Whom Raft knows by its directory cannot be mistaken for another disk's voter; and this controller may not have
-        // heard yet that it has taken the other one's place.
+        // A caller whose Raft id is derived from its directory cannot be mistaken for the voter on another disk. This
+        // controller may not know yet that the caller has replaced that voter.
         let is_known_by_directory = hello
             .raft_id
             .is_some_and(|id| is_raft_id_of(id, caller.directory_id));
@@ -233,23 +235,23 @@ impl Voters {
         }
     }
 
-    /// The directory of who answers in the place of `voter`, where it is not that voter. Only a voter that Raft knows by its node
-    /// id has to be avoided for this reason. One that is known by its directory is named in each message, which any other disk
-    /// rejects, so its other addresses are still tried.
+    /// The directory of a different node that responds in place of `voter`, if there is one. This matters only for a
+    /// voter whose Raft id is its node id. If the Raft id is derived from the directory, any other disk rejects the
+    /// messages, so the voter's other addresses are still tried.
     pub(crate) fn stranger(&self, voter: BrokerId) -> Option<DirectoryId> {
         let known = self.known.lock();
         let found = known.strangers.get(&voter).copied();
         found.filter(|found| !known.logged.contains_key(&voter) && known.directory_of(voter) != Some(*found))
     }
 
-    /// The metadata log has this member; says who it is.
+    /// Records a member from the metadata log, and returns its node id.
     pub(crate) fn member(&self, raft_id: u64, member: &Voter) -> BrokerId {
         let node_id = member.node_id(raft_id);
         let mut known = self.known.lock();
         known.names.insert(raft_id, node_id);
         let directory = member.directory_id;
         if !directory.is_zero() && known.logged.insert(node_id, directory) != Some(directory) {
-            // Another disk may run elsewhere.
+            // A replacement disk may run at a different address.
             known.places.remove(&node_id);
         }
         let place = known.places.entry(node_id).or_default();
@@ -259,12 +261,12 @@ impl Voters {
         node_id
     }
 
-    /// Whom Raft means by this id; `None` where the log has not said so yet.
+    /// The node id for a Raft id; `None` if the log has not recorded it yet.
     pub(crate) fn name(&self, raft_id: u64) -> Option<BrokerId> {
         self.known.lock().names.get(&raft_id).copied()
     }
 
-    /// Where `voter` is to be reached; empty where nobody knows.
+    /// The current address of `voter`; empty if none is known.
     pub(crate) fn address(&self, voter: BrokerId) -> String {
         if voter == self.own {
             return self.own_address.clone();
@@ -284,7 +286,7 @@ impl Voters {
             .unwrap_or_default()
     }
 
-    /// `voter` has answered at `address`.
+    /// Records that `voter` responded at `address`.
     pub(crate) fn reached(&self, voter: BrokerId, address: &str) {
         let mut known = self.known.lock();
         let place = known.places.entry(voter).or_default();
@@ -294,8 +296,8 @@ impl Voters {
         }
     }
 
-    /// A node with the id of `voter` has answered a probe at `address`, from `directory`. If that is not the voter's directory,
-    /// it is a controller that was replaced, and the voter may be at the next address.
+    /// Handles a probe response from a node with the id of `voter`, at `address`. If `directory` is not the voter's,
+    /// the node is a controller that was replaced, and the voter may be at the next address.
     pub(crate) fn on_probe_reply(&self, voter: BrokerId, address: &str, directory: DirectoryId) {
         let expected = self.known.lock().directory_of(voter);
         if expected.is_none_or(|expected| expected == directory) {
@@ -305,8 +307,8 @@ impl Voters {
         }
     }
 
-    /// `voter` was not found at `address`: the next address takes its turn. A mere `silence` where it has
-    /// answered before is none of the address's.
+    /// Records that `voter` was not reached at `address`, and moves on to the next address. A timeout (`silence`) does
+    /// not count against an address at which the voter has responded before.
     pub(crate) fn missed(&self, voter: BrokerId, address: &str, silence: bool) {
         let configured = self.configured.get(&voter);
         let mut known = self.known.lock();

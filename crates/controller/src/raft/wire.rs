@@ -1,7 +1,7 @@
-//! Raft's messages as payloads of the internal gRPC service: JSON, except that the entries of an
-//! append travel as they lie in the metadata log.
+//! Encodes Raft messages as payloads of the internal gRPC service. They are JSON, except that the entries of an append
+//! keep the metadata log's batch format.
 //!
-//! An append is the length of its JSON part (u32, big-endian), that part, and the batches.
+//! An append consists of the length of its JSON part (u32, big-endian), that part, and the batches.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft::raft::AppendEntriesRequest;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::codec::{self, CodecError};
 use super::types::{LogId, TypeConfig, Vote};
 
-/// A payload that is no message.
+/// Why a payload is not a valid Raft message.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WireError {
     /// The JSON part does not parse.
@@ -20,10 +20,10 @@ pub(crate) enum WireError {
     /// An entry does not parse.
     #[error("Raft message: {0}")]
     Entry(#[from] CodecError),
-    /// The payload is shorter than it says.
+    /// The payload is shorter than its length prefix.
     #[error("Raft message is cut off")]
     CutOff,
-    /// A term that this cluster can never have written.
+    /// The term is too large for the metadata log.
     #[error("Raft message of term {0}, which does not fit the metadata log")]
     Term(u64),
 }
@@ -87,7 +87,7 @@ pub(crate) fn append_from_payload(payload: &Bytes) -> Result<AppendEntriesReques
     })
 }
 
-/// Refuses a vote whose term does not fit the log, before Raft adopts it.
+/// Rejects a vote whose term does not fit the log, before Raft adopts it.
 pub(crate) fn check_term(vote: &Vote) -> Result<(), WireError> {
     let term = vote.leader_id.term;
     i32::try_from(term).map(drop).map_err(|_| WireError::Term(term))

@@ -1,5 +1,5 @@
-//! What the metadata log must say of itself, and the active controller writes where it is missing: the
-//! cluster's name, the feature levels and the first users that it was born with, and its lineage.
+//! The bootstrap records that the active controller writes if the metadata log lacks them: the cluster id, the initial
+//! feature levels, the first users and the lineage.
 
 use metadata::{ClusterImage, records};
 use protocol::features::{NUMBERED_ENTRIES, SUPPORTED};
@@ -9,8 +9,8 @@ use protocol::{ClusterId, LineageId};
 
 use crate::first_credentials::FirstCredentials;
 
-/// The records that are missing. `lineage` is fresh, and used where the log has none and may have one; `credentials` are
-/// for a log that says nothing yet.
+/// Returns the missing bootstrap records. `lineage` is a new random id, used if the log has none and its
+/// `metadata.version` allows one. `credentials` are used only for an empty log.
 pub(super) fn missing(
     image: &ClusterImage,
     cluster_id: &ClusterId,
@@ -37,8 +37,8 @@ pub(super) fn missing(
         .collect()
 }
 
-/// Whether nothing was ever decided in the log. Only such a one may begin at the highest levels: in any other,
-/// nodes of an older version may be at work.
+/// Whether the log has no decisions yet. Only such a log may start at the highest feature levels, because any other
+/// cluster may have nodes of an older version.
 pub(super) fn is_newborn(image: &ClusterImage) -> bool {
     image.cluster_id.is_none()
         && image.features.is_empty()

@@ -1,8 +1,7 @@
-//! The active controller between two commits: the speculative image, what was decided on it and not
-//! proposed yet, and who has a session.
+//! The active controller's state: the speculative image, the decisions that are not proposed yet, and the brokers'
+//! sessions.
 //!
-//! Only decisions and bookkeeping: no clock, no I/O. [`super::EventLoop`] feeds it and carries out what
-//! it asks for.
+//! This module reads no clock and does no I/O. [`super::EventLoop`] passes it events and carries out its effects.
 
 mod founding;
 mod proposals;
@@ -27,21 +26,21 @@ use crate::decisions::{
 };
 use crate::first_credentials::FirstCredentials;
 
-/// Leaderships that one round of rebalancing hands back at most.
+/// The maximum number of preferred leader elections in one round of rebalancing.
 const REBALANCE_MAX: usize = 1000;
 
-/// What the event loop must do.
+/// An action that the event loop must carry out.
 #[derive(Debug)]
 pub(super) enum Effect {
-    /// Ask the broker's internal port who answers; report it with [`Active::probed`].
+    /// Probe the broker's internal port, and report the result with [`Active::probed`].
     Probe {
         broker: BrokerId,
         address: String,
         incarnation: IncarnationId,
         session: SessionId,
     },
-    /// Another process with the broker's id has a session: find out whether it is still there, then
-    /// call [`Active::register`] again.
+    /// Another process with the broker's id has a session. Probe whether it is still running and, if it is not, call
+    /// [`Active::register`] again.
     ProbeRival {
         address: String,
         incarnation: IncarnationId,
@@ -49,14 +48,14 @@ pub(super) enum Effect {
     },
 }
 
-/// A claim that took hold.
+/// A claim that has been committed and applied.
 pub(super) struct Claim {
     /// The Raft term.
     pub(super) epoch: LeaderEpoch,
     pub(super) id: ClaimId,
-    /// Fresh: given to a log that has none.
+    /// A new random id, used if the log has no lineage.
     pub(super) lineage: LineageId,
-    /// Given to a log that says nothing yet.
+    /// Written only to an empty log.
     pub(super) first_credentials: FirstCredentials,
 }
 
@@ -64,12 +63,12 @@ pub(super) struct Claim {
 pub(super) struct Active {
     /// The Raft term.
     pub(super) epoch: LeaderEpoch,
-    /// Every entry carries it.
+    /// The id that every entry of this claim carries.
     pub(super) claim: ClaimId,
     cluster_id: ClusterId,
-    /// Fresh: given to a log that has none.
+    /// A new random id, used if the log has no lineage.
     lineage: LineageId,
-    /// Given to a log that says nothing yet.
+    /// Written only to an empty log.
     first_credentials: FirstCredentials,
     defaults: NodeDefaults,
     speculative: ClusterImage,
@@ -81,16 +80,16 @@ pub(super) struct Active {
     decided: Vec<RecordGroup<CommitWaiter>>,
     /// Entries that are to be proposed, in order.
     packed: VecDeque<PackedEntry<CommitWaiter>>,
-    /// The number of the claim's last entry that was proposed; 0 while they have none.
+    /// The sequence number of the claim's last proposed entry; 0 while its entries are not numbered.
     sequence: u64,
     effects: Vec<Effect>,
-    /// Log directories whose failure is in this process's log already.
+    /// Log directories whose failure this process has already logged.
     offline_dirs_told: BTreeSet<(BrokerId, DirectoryId)>,
     disks: DiskUsage,
 }
 
 impl Active {
-    /// Begins with the image that shows the claim.
+    /// Starts from the committed image that contains the claim.
     pub(super) fn new(
         claim: Claim,
         defaults: NodeDefaults,
@@ -123,14 +122,14 @@ impl Active {
         active
     }
 
-    /// What every claim begins with.
+    /// Makes the first decisions of every claim.
     fn begin(&mut self) {
         self.complete_founding();
         let Outcome { records, .. } = decisions::publish_agreed_defaults(self.view());
         self.take(records, CommitWaiter::Nobody);
     }
 
-    /// What there is to do since the last call.
+    /// Takes the effects that have accumulated since the last call.
     pub(super) fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
     }
@@ -140,20 +139,20 @@ impl Active {
         self.tracker.next_deadline()
     }
 
-    /// A request.
+    /// Decides a request.
     pub(super) fn operate(&mut self, operation: Box<dyn Operation>) {
         let Decided { records, answer } = operation.decide(self.view());
         self.take(records, CommitWaiter::ResponseCallback(answer));
     }
 
-    /// The time moved on.
+    /// Handles expired deadlines.
     pub(super) fn tick(&mut self, now: Now) {
         self.complete_founding();
         let actions = self.tracker.tick(now);
         self.act(actions);
     }
 
-    /// Has the log say what it must say of itself.
+    /// Adds any bootstrap records that the log lacks.
     fn complete_founding(&mut self) {
         let records = founding::missing(
             &self.speculative,
@@ -164,7 +163,7 @@ impl Active {
         self.take(records, CommitWaiter::Nobody);
     }
 
-    /// Hands leaderships back to preferred leaders.
+    /// Moves leaderships back to the preferred leaders.
     pub(super) fn rebalance(&mut self) {
         let outcome = decisions::rebalance_leaders(self.view(), REBALANCE_MAX);
         if outcome.reply > 0 {
@@ -173,7 +172,7 @@ impl Active {
         self.take(outcome.records, CommitWaiter::Nobody);
     }
 
-    /// Moves replicas off brokers that are gone or drained, and evens out the others. Says what it goes by.
+    /// Moves replicas off brokers that are gone or drained, and balances the others. Returns the balancer's report.
     pub(super) fn balance(&mut self, now: Now, seed: u64) -> Balance {
         let mut balancer = std::mem::take(&mut self.balancer);
         let Outcome { records, reply } = balancer.tick(self.view(), now, seed);
@@ -186,7 +185,7 @@ impl Active {
         balance
     }
 
-    /// The committed image moved on. Where nothing is in flight the speculation begins anew from it.
+    /// Handles a new committed image. If nothing is pending or in flight, the speculative image is reset to it.
     pub(super) fn committed(&mut self, image: &ClusterImage, nothing_in_flight: bool) {
         if nothing_in_flight && self.decided.is_empty() && self.packed.is_empty() {
             debug_assert!(
@@ -204,7 +203,7 @@ impl Active {
         for (&broker, link) in &self.links {
             let state = self.state_of(broker, link, image);
             link.signal.send_if_modified(|signal| {
-                // The offset alone is no news: the entries themselves carry it.
+                // A changed offset alone needs no notification, because the entries carry it.
                 let news = (
                     signal.state.fenced,
                     signal.state.caught_up,
@@ -218,7 +217,7 @@ impl Active {
         }
     }
 
-    /// What each live broker has applied of the metadata log.
+    /// The metadata offset that each live broker has applied.
     pub(super) fn applied(&self, committed: &ClusterImage) -> Applied {
         let brokers = committed.live_brokers().map(|broker| {
             let applied = self.tracker.applied(broker.id);
@@ -229,7 +228,7 @@ impl Active {
         }
     }
 
-    /// Another controller decides from now on: every session ends, what was not proposed is answered.
+    /// Steps down. Ends every session and fails the decisions that were not proposed.
     pub(super) fn depose(&mut self, active: Option<&ControllerAddress>) {
         for link in std::mem::take(&mut self.links).into_values() {
             link.end(SessionEnd::NotActive(active.cloned()));
@@ -282,12 +281,12 @@ impl Active {
     fn decide(&mut self, decision: impl FnOnce(View<'_>) -> Result<Outcome<()>, BrokerError>) {
         match decision(self.view()) {
             Ok(Outcome { records, .. }) => self.take(records, CommitWaiter::Nobody),
-            // The broker registered again since; its new session tells what there is to tell.
+            // The broker has registered again since. Its new session will report its state.
             Err(error) => tracing::debug!(%error, "a decision about a broker came too late"),
         }
     }
 
-    /// Folds what was decided into the speculation and keeps it for the next proposal.
+    /// Applies a decision's records to the speculative image and queues them for the next proposal.
     fn take(&mut self, records: Vec<MetadataRecord>, waiting: CommitWaiter) {
         if records.is_empty() && matches!(waiting, CommitWaiter::Nobody) {
             return;

@@ -1,8 +1,8 @@
-//! What was decided, as the entries that are proposed.
+//! Turns decisions into the entries that are proposed.
 //!
-//! An entry rests on all that were proposed before it. Where every node knows the entries' numbers, they are
-//! pipelined: if one does not reach the log, those behind it have no effect anywhere. Below `metadata.version` 2
-//! there are nodes that would apply them, so each waits for the one before.
+//! Each entry depends on all that were proposed before it. If every node understands entry sequence numbers, entries
+//! are pipelined: when one does not reach the log, the later ones have no effect on any node. Below `metadata.version`
+//! 2, some nodes would apply them, so each entry waits for the previous one.
 
 use metadata::{ClusterImage, records};
 use protocol::features::NUMBERED_ENTRIES;
@@ -13,18 +13,18 @@ use crate::event_loop::batch::{ENTRY_BYTES, PackedEntry, pack};
 use crate::event_loop::operation::CommitOutcome;
 use crate::event_loop::waiting::CommitWaiter;
 
-/// What the event loop does next with what was decided.
+/// The event loop's next step with the queued decisions.
 pub(in crate::event_loop) enum Next {
-    /// Nothing, for now.
+    /// There is nothing to propose now.
     Nothing,
-    /// Propose this entry, for which these wait.
+    /// Propose this entry, and notify these waiters of the outcome.
     Propose(Box<MetadataEntry>, Vec<CommitWaiter>),
-    /// Nothing changes, but what is in flight must hold before these are told.
+    /// The decisions have no records, but these waiters must wait until the entries in flight are committed.
     Unchanged(Vec<CommitWaiter>),
 }
 
 impl Active {
-    /// The next step, in the order in which it was decided.
+    /// Returns the next step, in the order of the decisions.
     pub(in crate::event_loop) fn next(&mut self, committed: &ClusterImage, nothing_in_flight: bool) -> Next {
         let numbered = self.sequence > 0
             || committed.metadata_version() >= NUMBERED_ENTRIES
@@ -49,7 +49,7 @@ impl Active {
         Next::Propose(Box::new(entry), waiting)
     }
 
-    /// Tells whoever waits for a decision that was not proposed that it never will be.
+    /// Fails the waiters of all decisions that were not proposed.
     pub(super) fn fail_decided(&mut self) {
         let decided = std::mem::take(&mut self.decided);
         let packed = std::mem::take(&mut self.packed);

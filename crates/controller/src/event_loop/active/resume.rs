@@ -1,5 +1,5 @@
-//! From one claim to the next in the same term: the sessions stay, what was decided and never committed is
-//! dropped, and what follows from the sessions is decided anew.
+//! Moves from one claim to the next within a term. The sessions are kept, uncommitted decisions are dropped, and the
+//! decisions that follow from the sessions are made again.
 
 use metadata::ClusterImage;
 use protocol::ClaimId;
@@ -8,20 +8,20 @@ use super::Active;
 use crate::decisions::Now;
 
 impl Active {
-    /// Forgets everything that was decided and is not in `committed`. Nothing of it is ever proposed.
+    /// Drops every decision that is not in `committed`. None of them is proposed later.
     pub(in crate::event_loop) fn drop_speculation(&mut self, committed: &ClusterImage) {
         self.speculative = committed.clone();
         self.fail_decided();
     }
 
-    /// Goes on under a new claim, with the image that shows it.
+    /// Continues under a new claim, from the committed image that contains it.
     pub(in crate::event_loop) fn resume(&mut self, claim: ClaimId, committed: &ClusterImage, now: Now) {
         self.drop_speculation(committed);
         self.claim = claim;
         self.sequence = 0;
         self.begin();
-        // A broker without a session may have been given up already, and its fencing is among what was dropped. It
-        // is expected once more, and probed at once.
+        // A broker without a session may already have timed out, and its fencing may have been dropped. Track it again
+        // and probe it immediately.
         let absent: Vec<_> = committed
             .live_brokers()
             .filter(|broker| !self.links.contains_key(&broker.id))

@@ -1,5 +1,5 @@
-//! The sessions of brokers, as the active controller keeps them: they begin with a registration that is
-//! committed, go on with heartbeats, and end with the stream, a fence or another session.
+//! Broker sessions on the active controller. A session starts with a committed registration and is kept alive by
+//! heartbeats. It ends when its stream closes, the broker is fenced, or another session replaces it.
 
 use metadata::ClusterImage;
 use protocol::grpc::v1::{BrokerState, DamagedPartition, Heartbeat, KafkaError};
@@ -17,8 +17,8 @@ use crate::event_loop::session_messages::{
 use crate::event_loop::waiting::{CommitWaiter, PendingSession, SessionLink};
 
 impl Active {
-    /// A broker asks for a session. `committed` is the committed image, `next_offset` at most the offset
-    /// that the next entry will have; `rival_is_gone` where a probe has shown that.
+    /// Handles a broker's request for a session. `next_offset` is a lower bound for the next entry's offset.
+    /// `rival_is_gone` is true if a probe has shown that the previous process with this id is gone.
     pub(in crate::event_loop) fn register(
         &mut self,
         open: OpenSession,
@@ -34,7 +34,7 @@ impl Active {
             })));
         };
         if register.highest_controller_epoch > self.epoch.get() {
-            // The broker has obeyed a later controller: this one is deposed and does not know it yet.
+            // The broker has seen a later controller epoch, so this controller has been replaced without noticing.
             let _ = open.reply.send(Err(OpenSessionError::NotActive));
             return;
         }
@@ -84,7 +84,7 @@ impl Active {
         }
     }
 
-    /// Refuses a broker because another process with its id is alive.
+    /// Rejects a broker because another process with its id is alive.
     pub(in crate::event_loop) fn refuse_rival(open: OpenSession) {
         let broker = BrokerId(open.register.hello.as_ref().map_or(-1, |hello| hello.node_id));
         let error = decisions::RegisterError::Duplicate { broker };
@@ -93,7 +93,7 @@ impl Active {
             .send(Err(OpenSessionError::Refused(decisions::kafka_error(&error))));
     }
 
-    /// A registration is committed: the session begins.
+    /// Starts the session of a committed registration.
     pub(in crate::event_loop) fn begin_session(
         &mut self,
         pending: PendingSession,
@@ -147,7 +147,7 @@ impl Active {
         }
     }
 
-    /// A heartbeat. `committed` is the committed image, `wall_ms` what this machine's clock says.
+    /// Handles a heartbeat. `committed` is the committed image, and `wall_ms` is this machine's wall clock time.
     pub(in crate::event_loop) fn heartbeat(
         &mut self,
         broker: BrokerId,
@@ -225,7 +225,7 @@ impl Active {
         }
     }
 
-    /// A session's stream ended.
+    /// Handles the end of a session's stream.
     pub(in crate::event_loop) fn disconnected(&mut self, broker: BrokerId, session: SessionId, now: Now) {
         let current = self.links.get(&broker).filter(|link| link.session == session);
         let Some(said_goodbye) = current.map(|link| link.signal.borrow().state.may_shut_down) else {
@@ -233,7 +233,7 @@ impl Active {
         };
         self.links.remove(&broker);
         if said_goodbye {
-            // It asked to leave, was told that it may, and left.
+            // The broker completed a controlled shutdown.
             self.tracker.forget(broker);
             self.fence(broker);
         } else {
@@ -242,7 +242,7 @@ impl Active {
         }
     }
 
-    /// What the probe of a broken session, or of one that was not opened, found.
+    /// Handles the result of probing a broker whose session broke or was never opened.
     pub(in crate::event_loop) fn probed(
         &mut self,
         broker: BrokerId,
@@ -256,7 +256,7 @@ impl Active {
         }
     }
 
-    /// Forgets a broker that was unregistered.
+    /// Ends the sessions of brokers that were unregistered.
     pub(in crate::event_loop) fn end_unregistered(&mut self) {
         let gone: Vec<BrokerId> = self
             .links
@@ -272,7 +272,8 @@ impl Active {
         }
     }
 
-    /// What a broker is told of itself. The time is told in answer to heartbeats alone: elsewhere it would be old.
+    /// The state that is sent to a broker. The cluster time is left at 0: only heartbeat responses carry it, because it
+    /// would be stale in other messages.
     pub(super) fn state_of(
         &self,
         broker: BrokerId,

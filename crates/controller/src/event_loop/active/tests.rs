@@ -1,4 +1,4 @@
-//! What is proposed when, and what is left of it when a proposal is refused.
+//! Tests when entries are proposed, and what remains after a proposal is rejected.
 
 use metadata::{ConfigResource, records};
 use protocol::features::NEWEST_METADATA_VERSION;
@@ -25,14 +25,14 @@ fn active(image: &ClusterImage) -> Active {
     Active::new(claim, defaults, &cluster(), 3000, image, Now(0))
 }
 
-/// An image that shows a claim, after `records`.
+/// An image with `records` applied, followed by a claim.
 fn claimed(records: Vec<MetadataRecord>) -> ClusterImage {
     let claim = records::claim_entry(ClaimId::random());
     let image = ClusterImage::default().speculate(&records).expect("fits");
     image.apply(Offset(9), EPOCH, Some(&claim)).expect("fits")
 }
 
-/// Sets a key of some broker, and says what became of it.
+/// Sets a cluster-wide key, and returns the receiver of the result.
 fn set(active: &mut Active, key: &'static str) -> oneshot::Receiver<CallResult<()>> {
     let (operation, result) = Call::new(move |_: View<'_>| Outcome {
         records: vec![records::config_record(
@@ -113,7 +113,7 @@ fn nothing_that_was_decided_on_a_dropped_speculation_is_proposed() {
     let image = claimed(known);
     let mut active = active(&image);
     let mut dropped = set(&mut active, "a");
-    // Nobody heard of the broker: it is given up, and that is not committed either.
+    // The broker's session times out, and its fencing is not committed either.
     active.tick(Now(10_000));
     assert!(active.speculative.brokers[&BrokerId(1)].fenced);
     active.take_effects();
