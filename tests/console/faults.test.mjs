@@ -22,7 +22,7 @@ test("a leader that dies is named within five seconds", async (t) => {
     const took = performance.now() - start;
     t.diagnostic(`broker ${victim} was named after ${Math.round(took)} ms`);
     assert.ok(took < SOON_MS, `${took} ms`);
-    await page.getByRole("link", { name: /^watched 6 partitions: replicas are missing/ }).waitFor();
+    await page.getByRole("link", { name: /^watched 6 partitions: under-replicated/ }).waitFor();
     await picture(page, "leader-killed");
   });
 });

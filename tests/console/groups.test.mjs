@@ -29,20 +29,20 @@ test("offsets are reset as the preview said", async () => {
   await visit("/groups", async (page) => {
     await page.getByRole("link", { name: "ship\\u202Eping" }).click();
     await page.getByRole("link", { name: "Reset offsets" }).click();
-    await page.getByLabel("by so many records").check();
-    await page.getByLabel("Records, with a minus to read again").fill("-4");
-    await page.getByRole("button", { name: "Show what would happen" }).click();
-    const planned = await cells(page, "What would happen");
+    await page.getByLabel("Shift by a number of records").check();
+    await page.getByLabel("Records (negative to rewind)").fill("-4");
+    await page.getByRole("button", { name: "Preview" }).click();
+    const planned = await cells(page, "Planned offsets");
     assert.deepEqual(planned, [
-      ["parcels 0", "10", "6", "repeats 4"],
-      ["parcels 1", "11", "7", "repeats 4"],
-      ["parcels 2", "12", "8", "repeats 4"],
+      ["parcels 0", "10", "6", "replays 4"],
+      ["parcels 1", "11", "7", "replays 4"],
+      ["parcels 2", "12", "8", "replays 4"],
     ]);
     const told = ottla("groups", "reset-offsets", GROUP, "--shift-by", "-4");
     for (const [, before_, after] of planned) assert.match(told, new RegExp(`\\b${before_}\\b.*\\b${after}\\b`));
     await picture(page, "reset");
-    await page.getByRole("button", { name: "Set these offsets" }).click();
-    assert.deepEqual(await cells(page, "Done"), planned);
+    await page.getByRole("button", { name: "Apply these offsets" }).click();
+    assert.deepEqual(await cells(page, "Applied offsets"), planned);
   });
   const { offsets } = await call("Committed", { groupId: GROUP });
   assert.deepEqual(offsets.map(({ offset }) => offset).sort(), ["6", "7", "8"]);

@@ -36,7 +36,7 @@ test("a topic's whole life by keys alone", async () => {
     await page.getByText("Add a header").waitFor();
     await tabTo(page, "Value");
     await page.keyboard.type("written by keys");
-    await tabTo(page, "Write the record");
+    await tabTo(page, "Produce the record");
     await page.keyboard.press("Enter");
     await page.getByText(/partition 0, offset 0/).waitFor();
 
@@ -49,7 +49,7 @@ test("a topic's whole life by keys alone", async () => {
     await page.keyboard.press("/");
     await page.keyboard.type('"nothing like this"');
     await page.keyboard.press("Enter");
-    await page.getByText("No record is like this").waitFor();
+    await page.getByText("No matching records").waitFor();
 
     await tabTo(page, "Delete…", "Shift+Tab");
     await page.keyboard.press("Enter");
@@ -57,7 +57,7 @@ test("a topic's whole life by keys alone", async () => {
     await page.keyboard.type("by-keys");
     await page.keyboard.press("Enter");
     await heading.getByText("Topics").waitFor();
-    await page.getByText("Topic by-keys is deleted").waitFor();
+    await page.getByText("Deleted topic by-keys").waitFor();
   });
 });
 
@@ -65,7 +65,7 @@ test("single keys can be switched off", async () => {
   await visit("/", async (page) => {
     await page.getByRole("heading", { level: 1 }).waitFor();
     await page.keyboard.press("?");
-    await page.getByLabel("Single keys are commands").waitFor();
+    await page.getByLabel("Enable single-key shortcuts").waitFor();
     await page.keyboard.press("Space");
     await page.keyboard.press("Escape");
     await page.getByRole("dialog").waitFor({ state: "detached" });

@@ -30,7 +30,7 @@ const weight = (page) =>
 
 test("it is light, and seen soon", async (t) => {
   await visit("/", async (page) => {
-    await page.getByText("Who leads what").waitFor();
+    await page.getByText("Partition leaders").waitFor();
     const paints = await page.evaluate(() => performance.getEntriesByType("paint").map((each) => each.startTime));
     const first = await weight(page);
     t.diagnostic(`${(first / 1000).toFixed(1)} kB at first, first paint after ${Math.round(Math.max(...paints))} ms`);
@@ -49,7 +49,7 @@ test("a page whose files are of another version loads itself again", async () =>
       });
       await page.route(/\/console\/app-/, (route) => (loads < 2 ? route.fulfill({ status: 404 }) : route.continue()));
       await page.reload();
-      await page.getByText("Who leads what").waitFor();
+      await page.getByText("Partition leaders").waitFor();
       assert.equal(loads, 2);
     },
     { faults: true },
@@ -57,7 +57,7 @@ test("a page whose files are of another version loads itself again", async () =>
 });
 
 const PAGES = {
-  overview: ["/", "Who leads what"],
+  overview: ["/", "Partition leaders"],
   topics: ["/topics", "orders"],
   records: ["/topics/orders", "order-1"],
   record: ["/topics/orders/records/0/0", "trace-id"],
@@ -66,10 +66,10 @@ const PAGES = {
   produce: ["/topics/orders/produce", "Add a header"],
   groups: ["/groups", "billing"],
   group: ["/groups/billing", "orders 0"],
-  reset: ["/groups/billing/reset", "Show what would happen"],
-  nodes: ["/nodes", "May I restart"],
+  reset: ["/groups/billing/reset", "Preview"],
+  nodes: ["/nodes", "Is it safe to restart"],
   access: ["/access", "ACLs"],
-  nowhere: ["/nowhere", "no such page"],
+  nowhere: ["/nowhere", "Page not found"],
 };
 
 for (const theme of ["light", "dark"]) {

@@ -1,16 +1,16 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-3FGJP4ZU.js",
+        path: "console/app-DFMPYMN2.js",
         media_type: "text/javascript; charset=utf-8",
         caching: Caching::Forever,
-        content: include_bytes!("app-3FGJP4ZU.js"),
+        content: include_bytes!("app-DFMPYMN2.js"),
     },
     ConsoleFile {
-        path: "console/chunk-5YF5XTBZ.js",
+        path: "console/chunk-FDTFSI6J.js",
         media_type: "text/javascript; charset=utf-8",
         caching: Caching::Forever,
-        content: include_bytes!("chunk-5YF5XTBZ.js"),
+        content: include_bytes!("chunk-FDTFSI6J.js"),
     },
     ConsoleFile {
         path: "console/icon.svg",
@@ -25,10 +25,10 @@
         content: include_bytes!("index.html"),
     },
     ConsoleFile {
-        path: "console/lag_chart-TBKBE5RQ.js",
+        path: "console/lag_chart-3V37VXJA.js",
         media_type: "text/javascript; charset=utf-8",
         caching: Caching::Forever,
-        content: include_bytes!("lag_chart-TBKBE5RQ.js"),
+        content: include_bytes!("lag_chart-3V37VXJA.js"),
     },
     ConsoleFile {
         path: "console/licences.txt",

@@ -32,8 +32,8 @@ function Page() {
     default:
       return (
         <>
-          <Title of="There is no such page" />
-          <Empty title="The address may be of another version of the console" />
+          <Title of="Page not found" />
+          <Empty title="The link may be from a different version of the console" />
         </>
       );
   }

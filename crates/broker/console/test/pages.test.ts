@@ -26,7 +26,7 @@ test("figures are exact where they are counts and short where they are sizes", (
   assert.equal(format.perSecond(0.2, "records"), "0.2/s");
   assert.equal(format.duration(0.25), "250 ms");
   assert.equal(format.duration(7200), "2 h");
-  assert.equal(format.time("-1"), "no time");
+  assert.equal(format.time("-1"), "no timestamp");
   assert.equal(format.time("9007199254740993"), "9007199254740993 ms");
   assert.equal(format.ranges([4, 0, 1, 2, 7, 8]), "0–2, 4, 7, 8");
   assert.deepEqual(format.parseRanges("0, 2-4"), [0, 2, 3, 4]);
@@ -55,7 +55,7 @@ test("an address asks for records, or says what is wrong in it", () => {
       ranges: [{ partition: 1, fromOffset: "9007199254740993" }],
     },
   });
-  assert.deepEqual(wanted("t", [0, 1], { p: "7" }), { fault: "There is no partition 7: t has 0 to 1" });
+  assert.deepEqual(wanted("t", [0, 1], { p: "7" }), { fault: "There is no partition 7: t has partitions 0 to 1" });
   assert.ok("fault" in wanted("t", [0], { from: "offset", at: "-1" }));
   assert.ok("fault" in wanted("t", [0], { from: "time", at: "soon" }));
 });
@@ -150,7 +150,7 @@ test("a broker that is down is blamed only for what it causes", () => {
     sizeBytes: "0",
     unavailable: [],
   };
-  assert.equal(headline(health), "Broker 2 is down: replicas are missing in 14 partitions.");
+  assert.equal(headline(health), "Broker 2 is down: 14 under-replicated partitions.");
   assert.equal(headline({ ...health, blamedBrokers: [] }), health.summary);
   const problem = (kind: string) => ({
     level: "WARNING" as const,

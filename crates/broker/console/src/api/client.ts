@@ -36,9 +36,9 @@ export class Failure extends Error {
 export function asFailure(error: unknown): Failure {
   if (error instanceof Failure) return error;
   if (error instanceof DOMException && error.name === "TimeoutError") {
-    return new Failure("NO_ANSWER", `${location.host} has not answered in time`);
+    return new Failure("NO_ANSWER", `${location.host} did not respond before the timeout`);
   }
-  if (error instanceof TypeError) return new Failure("UNREACHABLE", `${location.host} does not answer`);
+  if (error instanceof TypeError) return new Failure("UNREACHABLE", `${location.host} is unreachable`);
   return new Failure("UNKNOWN", error instanceof Error ? error.message : String(error));
 }
 
@@ -49,7 +49,7 @@ export function isAbort(error: unknown): boolean {
 /** What one item of many failed with, if it did. */
 export function refusal(error: KafkaError | undefined): Failure | undefined {
   if (!error || error.code === 0) return undefined;
-  return new Failure("KAFKA", error.message || `Kafka's error ${error.code}`, error);
+  return new Failure("KAFKA", error.message || `Kafka error ${error.code}`, error);
 }
 
 interface ErrorBody {
@@ -58,7 +58,7 @@ interface ErrorBody {
 
 function failureOf(body: ErrorBody | null, status: number): Failure {
   const error = body?.error;
-  if (!error) return new Failure("UNKNOWN", `${location.host} answered with HTTP status ${status}`);
+  if (!error) return new Failure("UNKNOWN", `${location.host} responded with HTTP status ${status}`);
   return new Failure(error.status ?? "UNKNOWN", error.message || `HTTP status ${status}`, error.kafkaError);
 }
 

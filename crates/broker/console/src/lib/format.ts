@@ -43,7 +43,7 @@ const two = (value: number): string => String(value).padStart(2, "0");
 /** Local time, as in `2026-12-24 18:30:00.125`. Times beyond what a calendar has are told as numbers. */
 export function time(ms: number | string): string {
   const date = new Date(Number(ms));
-  if (Number(ms) < 0) return "no time";
+  if (Number(ms) < 0) return "no timestamp";
   if (Number.isNaN(date.getTime()) || date.getFullYear() > 9999) return `${ms} ms`;
   const day = `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())}`;
   return `${day} ${clock(date)}.${String(date.getMilliseconds()).padStart(3, "0")}`;

@@ -6,7 +6,7 @@ function harm(health: DescribeHealthResponse): string {
   const { offlinePartitions, underMinIsrPartitions, underReplicatedPartitions } = health;
   if (offlinePartitions > 0) return `no leader for ${counted(offlinePartitions, "partition")}`;
   if (underMinIsrPartitions > 0) return `acks=all is rejected in ${counted(underMinIsrPartitions, "partition")}`;
-  return `replicas are missing in ${counted(underReplicatedPartitions, "partition")}`;
+  return counted(underReplicatedPartitions, "under-replicated partition");
 }
 
 /** The broker's summary. Brokers that are down are named first only if they cause the worst partition problem. */

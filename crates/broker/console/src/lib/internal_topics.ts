@@ -28,7 +28,7 @@ class Reader {
   private chars(length: number): string | null {
     if (length < 0) return null;
     const from = this.passed(length);
-    if (this.at > this.bytes.length) throw new RangeError("a string ends behind the record");
+    if (this.at > this.bytes.length) throw new RangeError("a string extends past the end of the record");
     return new TextDecoder().decode(this.bytes.subarray(from, this.at));
   }
   string = (): string | null => this.chars(this.int16());
@@ -38,7 +38,7 @@ class Reader {
 const GROUP_KEYS: Record<number, string> = {
   2: "group",
   3: "group (KIP-848)",
-  4: "partitions that the group knows",
+  4: "partition metadata of the group",
   5: "member",
   6: "target assignment",
   7: "target assignment of a member",
@@ -93,7 +93,7 @@ function transaction(reader: Reader): string {
   const producer = reader.int64();
   const epoch = reader.int16();
   const timeout = reader.int32();
-  const state = TRANSACTION_STATES[reader.int8()] ?? "in a state of a later version";
+  const state = TRANSACTION_STATES[reader.int8()] ?? "unknown state";
   return `${state}, producer ${producer}, epoch ${epoch}, timeout ${timeout} ms`;
 }
 

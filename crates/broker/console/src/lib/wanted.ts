@@ -21,10 +21,10 @@ function toMs(text: string): number {
 export function wanted(topic: string, partitions: number[], query: Query): Wanted | { fault: string } {
   const from = (query.from ?? "newest") as From;
   const chosen = query.p ? parseRanges(query.p) : partitions;
-  if (chosen === null) return { fault: `“${query.p}” is no list of partitions: write 0, 2-4` };
+  if (chosen === null) return { fault: `“${query.p}” is not a list of partitions. Use a format such as 0, 2-4` };
   const unknown = chosen.filter((partition) => !partitions.includes(partition));
   if (unknown.length > 0) {
-    return { fault: `There is no partition ${unknown[0]}: ${topic} has 0 to ${partitions.length - 1}` };
+    return { fault: `There is no partition ${unknown[0]}: ${topic} has partitions 0 to ${partitions.length - 1}` };
   }
   const request: Question<"Search"> = {
     topic,
@@ -34,12 +34,12 @@ export function wanted(topic: string, partitions: number[], query: Query): Wante
     ...(query.p && { ranges: chosen.map((partition) => ({ partition })) }),
   };
   if (from === "offset") {
-    if (!/^\d{1,19}$/.test(query.at ?? "")) return { fault: "Which offset? It is a number from 0 on" };
+    if (!/^\d{1,19}$/.test(query.at ?? "")) return { fault: "Enter an offset of 0 or more" };
     request.ranges = chosen.map((partition) => ({ partition, fromOffset: query.at ?? "0" }));
   }
   if (from === "time") {
     const ms = toMs(query.at ?? "");
-    if (Number.isNaN(ms)) return { fault: "Which time? Write it like 2026-12-24 18:30" };
+    if (Number.isNaN(ms)) return { fault: "Enter a time such as 2026-12-24 18:30" };
     request.fromTimestampMs = String(ms);
   }
   return { from, request };

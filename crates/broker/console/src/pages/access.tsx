@@ -14,39 +14,39 @@ import { Text } from "../parts/text.tsx";
 const TABS = { acls: "ACLs", users: "Users", quotas: "Quotas" };
 
 const ACLS: Column<AdminAcl>[] = [
-  { name: "who", title: "Who", by: (acl) => acl.principal, cell: (acl) => <Text of={acl.principal} /> },
+  { name: "who", title: "Principal", by: (acl) => acl.principal, cell: (acl) => <Text of={acl.principal} /> },
   {
     name: "may",
-    title: "May",
+    title: "Permission",
     by: (acl) => acl.permission,
     cell: (acl) =>
       acl.permission === "DENY" ? (
-        <State tone="bad">not {acl.operation}</State>
+        <State tone="bad">deny {acl.operation}</State>
       ) : (
-        <State tone="ok">{acl.operation}</State>
+        <State tone="ok">allow {acl.operation}</State>
       ),
   },
   {
     name: "what",
-    title: "What",
+    title: "Resource",
     kind: "wide",
     by: (acl) => `${acl.resourceType} ${acl.resourceName}`,
     cell: (acl) => (
       <>
         <span class="soft">{acl.resourceType.toLowerCase()}</span> <Text of={acl.resourceName} />
-        {acl.patternType === "PREFIXED" && <span class="soft">… and all that begin so</span>}
+        {acl.patternType === "PREFIXED" && <span class="soft">… (prefixed)</span>}
       </>
     ),
   },
-  { name: "host", title: "From", from: "middle", by: (acl) => acl.host, cell: (acl) => <Text of={acl.host} /> },
+  { name: "host", title: "Host", from: "middle", by: (acl) => acl.host, cell: (acl) => <Text of={acl.host} /> },
 ];
 
 const SECURITY_DISABLED = 54;
 
 function Unjudged() {
   return (
-    <Empty title="Everybody may do everything">
-      <p>ACLs count once the nodes' files have an authorizer:</p>
+    <Empty title="No authorizer is configured">
+      <p>All requests are allowed. To enforce ACLs, add this to every node's configuration file:</p>
       <Command>authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer</Command>
     </Empty>
   );
@@ -67,8 +67,8 @@ function Acls({ query }: { query: Query }) {
             <div class="tools">
               <input
                 type="search"
-                aria-label="Part of an ACL"
-                placeholder="A user, a topic, an operation"
+                aria-label="Filter ACLs"
+                placeholder="Principal, resource or operation"
                 value={query.q ?? ""}
                 onInput={(event) => refine({ q: event.currentTarget.value })}
               />
@@ -82,7 +82,7 @@ function Acls({ query }: { query: Query }) {
                 sort={query.sort}
               />
             ) : (
-              <Empty title="There are no such ACLs">
+              <Empty title="No ACLs found">
                 <Command>ottla acls add --help</Command>
               </Empty>
             )}
@@ -95,7 +95,11 @@ function Acls({ query }: { query: Query }) {
 
 const USERS: Column<ScramUser>[] = [
   { name: "user", title: "User", kind: "wide", cell: (user) => <Text of={user.name} /> },
-  { name: "logins", title: "Logs in with", cell: (user) => user.logins.map(({ mechanism }) => mechanism).join(", ") },
+  {
+    name: "logins",
+    title: "SASL mechanisms",
+    cell: (user) => user.logins.map(({ mechanism }) => mechanism).join(", "),
+  },
 ];
 
 function Users() {
@@ -106,7 +110,7 @@ function Users() {
         users.length > 0 ? (
           <Table caption={counted(users.length, "user")} columns={USERS} rows={users} id={(user) => user.name} />
         ) : (
-          <Empty title="No user has a password in this cluster">
+          <Empty title="No user has SCRAM credentials">
             <Command>ottla users --help</Command>
           </Empty>
         )
@@ -119,20 +123,20 @@ function Users() {
 function entity({ user, clientId, ip }: QuotaEntity): string {
   const parts: [string, string | undefined][] = [
     ["user", user],
-    ["client", clientId],
-    ["address", ip],
+    ["client id", clientId],
+    ["IP address", ip],
   ];
   return parts
     .filter(([, name]) => name !== undefined)
-    .map(([kind, name]) => (name ? `${kind} ${name}` : `any other ${kind}`))
+    .map(([kind, name]) => (name ? `${kind} ${name}` : `default ${kind}`))
     .join(", ");
 }
 
 const QUOTAS: Column<AdminQuotas>[] = [
-  { name: "who", title: "For", kind: "wide", cell: (quota) => <Text of={entity(quota.entity ?? {})} /> },
+  { name: "who", title: "Entity", kind: "wide", cell: (quota) => <Text of={entity(quota.entity ?? {})} /> },
   {
     name: "limits",
-    title: "At each broker",
+    title: "Quota per broker",
     cell: (quota) =>
       Object.entries(quota.values).map(([name, value]) => (
         <div key={name}>
@@ -155,7 +159,7 @@ function Quotas() {
             id={(quota) => JSON.stringify(quota.entity)}
           />
         ) : (
-          <Empty title="Nobody has a quota">
+          <Empty title="No quotas are set">
             <Command>ottla quotas --help</Command>
           </Empty>
         )

@@ -23,20 +23,20 @@ const MOVES: Column<BalanceMove>[] = [
   { name: "partition", title: "Partition", cell: where },
   { name: "from", title: "From", cell: (move) => list(move.from) },
   { name: "to", title: "To", cell: (move) => list(move.to) },
-  { name: "why", title: "Why", kind: "wide", cell: (move) => <Text of={move.reason} /> },
+  { name: "why", title: "Reason", kind: "wide", cell: (move) => <Text of={move.reason} /> },
 ];
 
 const STUCK: Column<StuckReplica>[] = [
   { name: "partition", title: "Partition", cell: where },
   { name: "broker", title: "Broker", cell: (replica) => replica.brokerId },
-  { name: "why", title: "Why it cannot leave", kind: "wide", cell: (replica) => <Text of={replica.why} /> },
+  { name: "why", title: "Why it cannot move", kind: "wide", cell: (replica) => <Text of={replica.why} /> },
   { name: "next", title: "Next step", kind: "wide", cell: (replica) => <Prose of={replica.nextStep} /> },
 ];
 
 const rebuilding = (inMs: number): string =>
   inMs > 0
-    ? `in ${duration(inMs / 1_000)}, replicas that have a leader and a free broker start moving.`
-    : "its replicas are due to move; the tables show which can.";
+    ? `in ${duration(inMs / 1_000)}, its replicas will be rebuilt on other brokers, if their partitions have a leader and a broker is available.`
+    : "its replicas are due to be rebuilt on other brokers. The tables show which ones can move.";
 
 function Absent({ of }: { of: Balance["absent"] }) {
   return (
@@ -45,7 +45,9 @@ function Absent({ of }: { of: Balance["absent"] }) {
         <p key={brokerId}>
           <State tone="warn">
             Broker {brokerId} has been down for {duration(Number(forMs) / 1_000)};{" "}
-            {recoveryInMs === undefined ? "its replicas stay where they are." : rebuilding(Number(recoveryInMs))}
+            {recoveryInMs === undefined
+              ? "its replicas will not be rebuilt automatically."
+              : rebuilding(Number(recoveryInMs))}
           </State>
         </p>
       ))}
@@ -61,9 +63,9 @@ export function Moves() {
   if (absent.length + drained.length + moves.length + stuck.length === 0) return null;
   return (
     <section class="moves">
-      <h2>Replicas that move</h2>
+      <h2>Partition reassignments</h2>
       <Absent of={absent} />
-      {drained.length > 0 && <p>To hold nothing: broker {list(drained)}</p>}
+      {drained.length > 0 && <p>Brokers marked for draining: {list(drained)}</p>}
       {moves.length > 0 && (
         <Table
           caption={counted(moves.length, "partition")}

@@ -65,7 +65,7 @@ function Delete({ group, members, close }: { group: string; members: number; clo
     const error = refusal(groups[0]?.error);
     if (error) throw error;
     refresh("group");
-    say(`Group ${group} is deleted`);
+    say(`Deleted group ${group}`);
     go(to(["groups"]));
   };
   return (
@@ -73,13 +73,13 @@ function Delete({ group, members, close }: { group: string; members: number; clo
       <Form
         does="Delete"
         kind="danger"
-        waits={members > 0 ? `It has ${counted(members, "member")}` : ""}
+        waits={members > 0 ? `The group still has ${counted(members, "member")}` : ""}
         run={run}
         close={close}
       >
         <p>
-          What <Text of={group} /> has committed is forgotten. Consumers that come back begin where auto.offset.reset
-          says.
+          This deletes the committed offsets of <Text of={group} />. Consumers that rejoin start at the position that
+          auto.offset.reset selects.
         </p>
       </Form>
     </Dialog>
@@ -104,14 +104,14 @@ const COLUMNS: Column<Row>[] = [
   },
   {
     name: "behind",
-    title: "Behind",
+    title: "Time lag",
     kind: "number",
     by: (row) => row.measured?.seconds ?? 0,
     cell: (row) => (row.measured ? duration(row.measured.seconds) : "…"),
   },
   {
     name: "records",
-    title: "Records",
+    title: "Lag",
     kind: "number",
     by: (row) => Number(row.lag ?? -1),
     cell: (row) => (row.lag === undefined ? "?" : count(row.lag)),
@@ -123,7 +123,7 @@ const COLUMNS: Column<Row>[] = [
     from: "middle",
     cell: (row) =>
       row.committedOffset === undefined ? (
-        "nothing"
+        "none"
       ) : (
         <a
           href={to(["topics", row.topic, "records", row.partition, row.committedOffset], {
@@ -136,13 +136,13 @@ const COLUMNS: Column<Row>[] = [
         </a>
       ),
   },
-  { name: "end", title: "End", kind: "number", from: "middle", cell: (row) => row.endOffset ?? "?" },
+  { name: "end", title: "End offset", kind: "number", from: "middle", cell: (row) => row.endOffset ?? "?" },
   {
     name: "member",
-    title: "Read by",
+    title: "Member",
     from: "large",
     by: (row) => row.memberId,
-    cell: (row) => (row.memberId ? <Text of={row.memberId} /> : <span class="soft">nobody</span>),
+    cell: (row) => (row.memberId ? <Text of={row.memberId} /> : <span class="soft">unassigned</span>),
   },
 ];
 
@@ -155,11 +155,11 @@ function Lag({ group, query }: { group: DescribeGroupResponse; query: Query }) {
   }));
   return (
     <>
-      <Shown of={lag} what="The last hour">
+      <Shown of={lag} what="The lag history">
         {(data) => <Hour of={data} />}
       </Shown>
       {rows.length === 0 ? (
-        <Empty title="The group has committed nothing yet" />
+        <Empty title="The group has no committed offsets" />
       ) : (
         <Table
           caption={counted(rows.length, "partition")}
@@ -175,12 +175,15 @@ function Lag({ group, query }: { group: DescribeGroupResponse; query: Query }) {
 
 function Hour({ of }: { of: DescribeGroupLagResponse }) {
   const now = of.samples.at(-1);
-  if (!now) return <p class="soft">Its coordinator has not measured it yet. It does so every few seconds.</p>;
+  if (!now)
+    return (
+      <p class="soft">The coordinator has not measured this group's lag yet. It measures lag every few seconds.</p>
+    );
   const isUpToDate = now.caughtUp || now.records === "0";
   return (
     <section class="hour">
       <p class="sentence">
-        {isUpToDate ? "Everything is read" : `${duration(now.seconds)} and ${counted(now.records, "record")} behind`}
+        {isUpToDate ? "No lag" : `Lag: ${duration(now.seconds)}, ${counted(now.records, "record")}`}
         {(!isUpToDate || of.trend !== "STEADY") && (
           <>
             {" "}
@@ -191,7 +194,7 @@ function Hour({ of }: { of: DescribeGroupLagResponse }) {
       {of.samples.length > 1 && <Chart samples={of.samples} />}
       {of.samples.length > 1 && (
         <details>
-          <summary>The chart as a table</summary>
+          <summary>Show as a table</summary>
           <Samples of={of.samples} />
         </details>
       )}
@@ -219,10 +222,10 @@ function Samples({ of }: { of: LagSample[] }) {
           <tr>
             <th scope="col">Time</th>
             <th scope="col" class="number">
-              Behind
+              Time lag
             </th>
             <th scope="col" class="number">
-              Records
+              Lag in records
             </th>
           </tr>
         </thead>
@@ -241,21 +244,21 @@ function Samples({ of }: { of: LagSample[] }) {
 }
 
 const assigned = (topics: AssignedTopic[]): string =>
-  topics.map(({ topic, partitions }) => `${topic} ${ranges(partitions)}`).join("; ") || "nothing";
+  topics.map(({ topic, partitions }) => `${topic} ${ranges(partitions)}`).join("; ") || "none";
 
 const MEMBER_COLUMNS: Column<GroupMember>[] = [
   { name: "client", title: "Client", cell: (member) => <Text of={member.clientId || member.memberId} /> },
   { name: "host", title: "Host", cell: (member) => <Text of={member.clientHost} /> },
-  { name: "reads", title: "Reads", kind: "wide", cell: (member) => assigned(member.assignment) },
-  { name: "instance", title: "Instance", from: "large", cell: (member) => <Text of={member.instanceId || "–"} /> },
-  { name: "member", title: "Member", from: "large", cell: (member) => <Text of={member.memberId} /> },
+  { name: "reads", title: "Assignment", kind: "wide", cell: (member) => assigned(member.assignment) },
+  { name: "instance", title: "Instance id", from: "large", cell: (member) => <Text of={member.instanceId || "–"} /> },
+  { name: "member", title: "Member id", from: "large", cell: (member) => <Text of={member.memberId} /> },
 ];
 
 function Members({ of }: { of: DescribeGroupResponse }) {
   if (of.members.length === 0) {
     return (
-      <Empty title="Nobody reads at the moment">
-        <p>What the group has committed is kept for offsets.retention.minutes.</p>
+      <Empty title="The group has no members">
+        <p>Its committed offsets are retained for offsets.retention.minutes.</p>
       </Empty>
     );
   }
@@ -263,7 +266,7 @@ function Members({ of }: { of: DescribeGroupResponse }) {
     <>
       {of.protocol && (
         <p class="soft">
-          Partitions are assigned by <Text of={of.protocol} />.
+          Partition assignor: <Text of={of.protocol} />
         </p>
       )}
       <Table

@@ -24,7 +24,7 @@ export const useLag = (group: string) =>
 function Lag({ group }: { group: string }) {
   const { data, error } = useLag(group);
   const now = data?.samples.at(-1);
-  if (error && !data) return <span class="soft">not known</span>;
+  if (error && !data) return <span class="soft">unknown</span>;
   if (!data) return <span class="soft">…</span>;
   if (!now) return <span class="soft">not measured</span>;
   return (
@@ -54,7 +54,7 @@ const COLUMNS: Column<GroupSummary>[] = [
     by: (group) => group.state,
     cell: (group) => <GroupState of={group.state} />,
   },
-  { name: "lag", title: "Behind: time, records", cell: (group) => <Lag group={group.groupId} /> },
+  { name: "lag", title: "Lag (time, records)", cell: (group) => <Lag group={group.groupId} /> },
   {
     name: "protocol",
     title: "Protocol",
@@ -81,8 +81,8 @@ export function Groups({ query }: { query: Query }) {
       <div class="tools">
         <input
           type="search"
-          aria-label="Part of a group's name"
-          placeholder="Part of a name"
+          aria-label="Filter groups by name"
+          placeholder="Filter by name"
           value={query.q ?? ""}
           onInput={(event) => refine({ q: event.currentTarget.value })}
         />
@@ -116,7 +116,7 @@ function None({ typed }: { typed: string | undefined }) {
   if (typed) return <Empty title={`No group has “${plain(typed)}” in its name`} />;
   return (
     <Empty title="There are no groups yet">
-      <p>A group is there as soon as a consumer names it:</p>
+      <p>A group is created when its first consumer joins:</p>
       <Command>{`kcat -b ${location.host} -G my-group my-topic`}</Command>
     </Empty>
   );

@@ -21,7 +21,7 @@ const DIRECTORIES: Column<BrokerLogDirectory>[] = [
   },
   {
     name: "size",
-    title: "Their size",
+    title: "Replica size",
     kind: "number",
     from: "middle",
     cell: (directory) => bytes(directory.replicaBytes),
@@ -29,15 +29,15 @@ const DIRECTORIES: Column<BrokerLogDirectory>[] = [
 ];
 
 const ASIDE: Column<AsideReplica>[] = [
-  { name: "name", title: "Put aside", kind: "wide", cell: (replica) => <Text of={replica.name} /> },
+  { name: "name", title: "Stray replica", kind: "wide", cell: (replica) => <Text of={replica.name} /> },
   { name: "since", title: "Since", from: "middle", cell: (replica) => time(replica.sinceMs) },
   { name: "size", title: "Size", kind: "number", cell: (replica) => bytes(replica.sizeBytes) },
-  { name: "why", title: "Why", from: "middle", cell: (replica) => <Text of={replica.explanation} /> },
+  { name: "why", title: "Reason", from: "middle", cell: (replica) => <Text of={replica.explanation} /> },
 ];
 
 function Directories({ id }: { id: number }) {
   return (
-    <Shown of={useBroker(id)} what={`What broker ${id} stores`}>
+    <Shown of={useBroker(id)} what={`The log directories of broker ${id}`}>
       {(data) => (
         <>
           <Table
@@ -48,7 +48,7 @@ function Directories({ id }: { id: number }) {
           />
           {data.aside.length > 0 && (
             <Table
-              caption="Unused replicas. To delete one, run: ottla brokers remove-aside BROKER NAME"
+              caption="Stray replicas. To delete one, run: ottla brokers remove-stray BROKER NAME"
               columns={ASIDE}
               rows={data.aside}
               id={(replica) => replica.name}

@@ -42,7 +42,7 @@ export function Disk({ of }: { of: BrokerLogDirectory }) {
 
 function Disks({ broker }: { broker: BrokerNode }) {
   const { data, error } = useBroker(broker.brokerId);
-  if (error && !data) return <span class="soft">does not answer</span>;
+  if (error && !data) return <span class="soft">not responding</span>;
   return <>{data ? data.logDirectories.map((directory) => <Disk key={directory.path} of={directory} />) : "…"}</>;
 }
 
@@ -59,7 +59,7 @@ const BROKERS: Column<BrokerNode>[] = [
   },
   { name: "state", title: "State", cell: (broker) => <Condition of={broker} /> },
   { name: "rack", title: "Rack", from: "large", cell: (broker) => <Text of={broker.rack || "–"} /> },
-  { name: "leaders", title: "Leads", kind: "number", cell: (broker) => count(broker.leaders) },
+  { name: "leaders", title: "Leaders", kind: "number", cell: (broker) => count(broker.leaders) },
   { name: "replicas", title: "Replicas", kind: "number", from: "middle", cell: (broker) => count(broker.replicas) },
   { name: "disks", title: "Disks", from: "middle", cell: (broker) => <Disks broker={broker} /> },
   { name: "version", title: "Version", from: "large", cell: (broker) => broker.version },
@@ -79,10 +79,10 @@ const CONTROLLERS: Column<ControllerNode>[] = [
   {
     name: "role",
     title: "Role",
-    cell: (node) => (node.active ? <State tone="ok">active</State> : <State tone="none">follows</State>),
+    cell: (node) => (node.active ? <State tone="ok">active</State> : <State tone="none">standby</State>),
   },
-  { name: "lag", title: "Entries behind", kind: "number", cell: (node) => count(node.lag) },
-  { name: "end", title: "Log end", kind: "number", from: "middle", cell: (node) => node.logEndOffset },
+  { name: "lag", title: "Lag", kind: "number", cell: (node) => count(node.lag) },
+  { name: "end", title: "Log end offset", kind: "number", from: "middle", cell: (node) => node.logEndOffset },
 ];
 
 export function Nodes() {
@@ -132,7 +132,7 @@ function MayRestart({ brokers }: { brokers: BrokerNode[] }) {
   };
   return (
     <section class="restart">
-      <h2>May I restart a broker?</h2>
+      <h2>Is it safe to restart a broker?</h2>
       <p class="buttons">
         {brokers.map(({ brokerId, fenced }) => (
           <button key={brokerId} type="button" disabled={fenced} onClick={() => find(brokerId)}>
@@ -140,7 +140,7 @@ function MayRestart({ brokers }: { brokers: BrokerNode[] }) {
           </button>
         ))}
       </p>
-      {asked?.error && <Trouble what="That cannot be said" error={asked.error} />}
+      {asked?.error && <Trouble what="The check failed" error={asked.error} />}
       {asked?.losses && <Verdict id={asked.id} losses={asked.losses} />}
     </section>
   );
@@ -150,7 +150,7 @@ function Verdict({ id, losses }: { id: number; losses: Loss[] }) {
   if (losses.length === 0) {
     return (
       <p role="status">
-        <State tone="ok">Yes: without broker {id} every partition keeps enough replicas in sync.</State>
+        <State tone="ok">Yes. Without broker {id}, every partition still has enough in-sync replicas.</State>
       </p>
     );
   }
@@ -159,18 +159,18 @@ function Verdict({ id, losses }: { id: number; losses: Loss[] }) {
     <div role="status">
       <p>
         <State tone="bad">
-          Not now: without broker {id}, {counted(partitions, "partition")} would refuse records.
+          No. Without broker {id}, {counted(partitions, "partition")} would reject produce requests with acks=all.
         </State>
       </p>
       <ul>
         {losses.slice(0, 20).map(({ topic, partitions: numbers, isOffline }) => (
           <li key={`${topic} ${isOffline}`}>
             <a href={to(["topics", topic, "partitions"])}>{topic}</a> {ranges(numbers)}:{" "}
-            {isOffline ? "nobody else could lead" : "fewer in sync than min.insync.replicas"}
+            {isOffline ? "would be offline" : "would fall below min.insync.replicas"}
           </li>
         ))}
       </ul>
-      {losses.length > 20 && <p>and {counted(losses.length - 20, "topic")} more</p>}
+      {losses.length > 20 && <p>and {counted(losses.length - 20, "more topic")}</p>}
     </div>
   );
 }

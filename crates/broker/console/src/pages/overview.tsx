@@ -24,7 +24,7 @@ export function Overview() {
           <>
             <Problems of={[...data.problems, ...data.notes]} />
             <Figures of={data} />
-            <Missing of={data.unavailable} what="Figures" />
+            <Missing of={data.unavailable} what="Statistics" />
           </>
         )}
       </Shown>
@@ -42,7 +42,7 @@ function FirstTopic() {
   return (
     <Empty title="There are no topics yet">
       <p>
-        <a href={to(["topics"], { new: "1" })}>Create one here</a>, or write to it with any Kafka client:
+        <a href={to(["topics"], { new: "1" })}>Create one here</a>, or produce to a new topic with any Kafka client:
       </p>
       <Command>{`echo hello | kcat -P -b ${location.host} -t greetings`}</Command>
     </Empty>
@@ -59,14 +59,14 @@ function TopicsAtWork({ all, own }: { all: TopicSummary[]; own: TopicSummary[] }
           topics={own}
           by={(topic) => (topic.figures?.bytesInPerSecond ?? 0) + (topic.figures?.bytesOutPerSecond ?? 0)}
           shown={(value) => perSecond(value, "bytes")}
-          none="Nobody writes or reads at the moment."
+          none="No topic has traffic at the moment."
         />
         <Ranking
           title="Largest topics"
           topics={own}
           by={(topic) => Number(topic.figures?.sizeBytes ?? 0)}
           shown={bytes}
-          none="Nothing is stored yet."
+          none="No records are stored yet."
         />
       </div>
     </>
@@ -161,9 +161,9 @@ function Figures({ of }: { of: DescribeHealthResponse }) {
   const disk = of.fullestDisk;
   const used = disk && Number(disk.totalBytes) > 0 ? 1 - Number(disk.usableBytes) / Number(disk.totalBytes) : undefined;
   const figures: [string, string, string?][] = [
-    ["Written", perSecond(of.bytesInPerSecond, "bytes")],
-    ["Read", perSecond(of.bytesOutPerSecond, "bytes")],
-    ["Stored, all copies", bytes(of.sizeBytes)],
+    ["Bytes in", perSecond(of.bytesInPerSecond, "bytes")],
+    ["Bytes out", perSecond(of.bytesOutPerSecond, "bytes")],
+    ["Size of all replicas", bytes(of.sizeBytes)],
     ["Topics", count(of.topics), to(["topics"])],
     ["Partitions", count(of.partitions)],
     ["Brokers", `${of.brokers - of.fencedBrokers.length} of ${of.brokers}`, to(["nodes"])],

@@ -23,7 +23,7 @@ interface Header extends Typed {
 export function encoded({ kind, text }: Typed): { bytes?: string; fault?: string } {
   if (kind === "null") return {};
   const bytes = kind === "text" ? new TextEncoder().encode(text) : fromHex(text);
-  return bytes ? { bytes: toBase64(bytes) } : { fault: "Hexadecimal digits come in pairs of 0–9 and a–f" };
+  return bytes ? { bytes: toBase64(bytes) } : { fault: "Enter pairs of hexadecimal digits (0–9, a–f)" };
 }
 
 function about(typed: Typed, ifNull: string): string {
@@ -31,7 +31,7 @@ function about(typed: Typed, ifNull: string): string {
   const { bytes, fault } = encoded(typed);
   if (fault) return fault;
   const length = atob(bytes ?? "").length;
-  if (length === 0) return "Empty: 0 bytes, which is not null";
+  if (length === 0) return "Empty (0 bytes), not null";
   return `${length} bytes${typed.kind === "text" && isJson(typed.text) ? ", valid JSON" : ""}`;
 }
 
@@ -85,7 +85,7 @@ function Headers({ all, change }: { all: Header[]; change: (all: Header[]) => vo
             onInput={(event) => put(at, { key: event.currentTarget.value })}
           />
           <select
-            aria-label={`Kind of header ${at + 1}`}
+            aria-label={`Format of header ${at + 1}`}
             value={header.kind}
             onChange={(event) => put(at, { kind: event.currentTarget.value as Kind })}
           >
@@ -143,25 +143,25 @@ export function Produce({ topic }: { topic: TopicDescription }) {
   };
   return (
     <div class="produce">
-      <Form does="Write the record" waits={isReadOnly ? "This console only reads" : (fault ?? "")} run={run}>
+      <Form does="Produce the record" waits={isReadOnly ? "This console is read-only" : (fault ?? "")} run={run}>
         <BytesInput
           name="Key"
           typed={key}
           change={setKey}
           rows={1}
-          ifNull="Null: records go to the partitions in turn"
+          ifNull="Records with a null key are distributed round-robin"
         />
         <BytesInput
           name="Value"
           typed={value}
           change={setValue}
           rows={8}
-          ifNull="Null: deletes the key from a compacted topic"
+          ifNull="A null value is a tombstone: it deletes the key from a compacted topic"
         />
         <Headers all={headers} change={setHeaders} />
         <Field name="Partition">
           <select value={partition} onChange={(event) => setPartition(event.currentTarget.value)}>
-            <option value="">by the key, as Kafka's clients choose it</option>
+            <option value="">Automatic (hash of the key)</option>
             {topic.partitions.map((each) => (
               <option key={each.partition} value={each.partition}>
                 {each.partition}
@@ -172,7 +172,7 @@ export function Produce({ topic }: { topic: TopicDescription }) {
       </Form>
       {written.length > 0 && (
         <section role="status">
-          <h2>Written</h2>
+          <h2>Produced records</h2>
           <ul class="written">
             {written.map((record) => (
               <li key={`${record.partition} ${record.offset}`}>

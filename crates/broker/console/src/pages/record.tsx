@@ -60,10 +60,10 @@ export function OneRecord({ topic, partition, offset, query }: Place & { query: 
         <h2>
           <span class="soft">partition</span> {partition} <span class="soft">offset</span> {offset}
         </h2>
-        <button type="button" onClick={() => move("before")} aria-label="The record before">
+        <button type="button" onClick={() => move("before")} aria-label="Previous record">
           ‹
         </button>
-        <button type="button" onClick={() => move("after")} aria-label="The record after">
+        <button type="button" onClick={() => move("after")} aria-label="Next record">
           ›
         </button>
         <a class="button" href={to(["topics", topic, "records"], query)} aria-label="Close the record">
@@ -81,14 +81,14 @@ function Absent({ move }: { move: (step: "before" | "after") => void }) {
   return (
     <div class="absent">
       <p>
-        There is no record at this offset: it was removed, compacted away, marks the end of a transaction, or is not
-        written yet.
+        There is no record at this offset. The record was deleted or compacted, or the offset holds a transaction marker
+        or has not been written yet.
       </p>
       <button type="button" onClick={() => move("before")}>
-        The record before
+        Previous record
       </button>{" "}
       <button type="button" onClick={() => move("after")}>
-        The record after
+        Next record
       </button>
     </div>
   );
@@ -109,13 +109,13 @@ function Opened({ place, record }: { place: Place; record: FetchedRecord }) {
         <time>{time(record.timestampMs)}</time>
         <button
           type="button"
-          onClick={() => copy(location.href).then((done) => say(done ? "Address copied" : "Nothing was copied"))}
+          onClick={() => copy(location.href).then((done) => say(done ? "Link copied" : "Could not copy the link"))}
         >
-          Copy its address
+          Copy link
         </button>
         {!isInternal && (
           <button type="button" disabled={isReadOnly} onClick={() => send(true)}>
-            Send again…
+            Resend…
           </button>
         )}
       </div>
@@ -158,7 +158,7 @@ function Headers({ of, leftOut }: { of: RecordHeader[]; leftOut: number }) {
           ))}
         </tbody>
       </table>
-      {leftOut > 0 && <p class="words">{leftOut} more are too large to be shown.</p>}
+      {leftOut > 0 && <p class="words">Headers omitted because of their size: {leftOut}</p>}
     </section>
   );
 }
@@ -171,14 +171,14 @@ function Resend({ place, record, close }: { place: Place; record: FetchedRecord;
   const run = async (): Promise<void> => {
     const request = { ...place, toTopic: target, withoutHeaders: without };
     const written = await call("Resend", request, { timeoutMs: 35_000 });
-    say(`Written to ${target}, partition ${written.partition}, offset ${written.offset}`);
+    say(`Produced to ${target}, partition ${written.partition}, offset ${written.offset}`);
     close();
   };
   return (
-    <Dialog title="Send this record again" close={close}>
-      <Form does="Send" waits={target ? "" : "To which topic?"} run={run} close={close}>
-        <p>The broker copies key and value byte for byte, with a timestamp of now.</p>
-        <Field name="To topic">
+    <Dialog title="Resend this record" close={close}>
+      <Form does="Send" waits={target ? "" : "Enter a destination topic"} run={run} close={close}>
+        <p>The broker copies the key and value exactly. The copy gets the current time as its timestamp.</p>
+        <Field name="Destination topic">
           <input
             type="text"
             list="topics"
@@ -198,7 +198,7 @@ function Resend({ place, record, close }: { place: Place; record: FetchedRecord;
         </datalist>
         {names.length > 0 && (
           <fieldset class="choice">
-            <legend>Headers to send with it</legend>
+            <legend>Headers to include</legend>
             {names.map((name) => (
               <label key={name} class="check">
                 <input

@@ -134,7 +134,7 @@ function Wish({ query, partitions, again }: { query: Query; partitions: number; 
   };
   return (
     <form class="tools wish" onSubmit={submit}>
-      <select aria-label="Where to begin" value={from} onChange={(event) => choose(event.currentTarget.value as From)}>
+      <select aria-label="Start position" value={from} onChange={(event) => choose(event.currentTarget.value as From)}>
         {Object.entries(STARTS).map(([key, name]) => (
           <option key={key} value={key}>
             {name}
@@ -165,7 +165,7 @@ function Wish({ query, partitions, again }: { query: Query; partitions: number; 
         <input
           type="text"
           class="at"
-          aria-label={`Partitions, of 0 to ${partitions - 1}; empty: all`}
+          aria-label={`Partitions from 0 to ${partitions - 1}; leave empty for all`}
           placeholder="All partitions"
           value={chosen}
           onInput={(event) => setChosen(event.currentTarget.value)}
@@ -174,7 +174,7 @@ function Wish({ query, partitions, again }: { query: Query; partitions: number; 
       <input
         type="search"
         aria-label="Filter"
-        placeholder={from === "live" ? "Live shows everything" : "Text, or key = k1 and json.total > 5"}
+        placeholder={from === "live" ? "Live mode has no filter" : "Text, or key = k1 and json.total > 5"}
         disabled={from === "live"}
         value={from === "live" ? "" : filter}
         spellcheck={false}
@@ -184,7 +184,7 @@ function Wish({ query, partitions, again }: { query: Query; partitions: number; 
         {filter && from !== "live" ? "Search" : "Reload"}
       </button>
       <details class="help">
-        <summary>How to filter</summary>
+        <summary>Filter syntax</summary>
         <Language />
       </details>
     </form>
@@ -192,13 +192,13 @@ function Wish({ query, partitions, again }: { query: Query; partitions: number; 
 }
 
 const EXAMPLES: [string, string][] = [
-  ['error   "two words"', "in key, value or a header"],
-  ["key = k1   key != k1   key = null", "the whole key; value likewise"],
-  ["value : error   value ~ err.*r", "contains; regular expression"],
+  ['error   "two words"', "text in the key, the value or a header"],
+  ["key = k1   key != k1   key = null", "the whole key; also works for value"],
+  ["value : error   value ~ err.*r", "substring; regular expression"],
   ["header.trace-id = abc", "a header"],
   ["json.customer.id >= 17   json.items.0.name = tea", "a field of a JSON value"],
-  ["offset >= 1000   partition = 3   time < 2026-12-24T10:00:00Z", "where and when"],
-  ["a and (b or not c)", "together"],
+  ["offset >= 1000   partition = 3   time < 2026-12-24T10:00:00Z", "offset, partition or timestamp"],
+  ["a and (b or not c)", "combined conditions"],
 ];
 
 function Language() {
@@ -217,25 +217,27 @@ function Language() {
 }
 
 function Live({ tail, again }: { tail: Tail; again: () => void }) {
-  if (tail.error) return <Trouble what="Live has ended" error={tail.error} again={again} />;
+  if (tail.error) return <Trouble what="The live stream failed" error={tail.error} again={again} />;
   return (
     <p class="progress" role="status">
       <span class="pulse" aria-hidden="true" />
       {tail.seen === 0 ? "Waiting for the next record" : `${counted(tail.seen, "record")} since this page opened`}
       {tail.seen > tail.rows.length && `, the newest ${count(tail.rows.length)} are shown`}
-      {tail.passed > 0n && `; ${count(tail.passed)} were passed over, for more came than can be shown`}
+      {tail.passed > 0n && `; ${count(tail.passed)} skipped because records arrived too fast to display`}
     </p>
   );
 }
 
 function Progress({ of, isFiltered }: { of: Search; isFiltered: boolean }) {
   const { progress, isRunning, error } = of;
-  if (error) return <Trouble what="The search has ended" error={error} again={of.goOn} />;
-  if (!progress) return <p class="progress">{isRunning ? "Looking…" : ""}</p>;
-  const looked = `Looked at ${count(progress.scanned)} of ${counted(progress.total, "offset")}`;
+  if (error) return <Trouble what="The search failed" error={error} again={of.goOn} />;
+  if (!progress) return <p class="progress">{isRunning ? "Searching…" : ""}</p>;
+  const looked = `Scanned ${count(progress.scanned)} of ${counted(progress.total, "offset")}`;
   return (
     <p class="progress" role="status">
-      {isRunning && <progress max={Number(progress.total)} value={Number(progress.scanned)} aria-label="Searched" />}
+      {isRunning && (
+        <progress max={Number(progress.total)} value={Number(progress.scanned)} aria-label="Search progress" />
+      )}
       <span>
         {isFiltered
           ? `${looked}, ${count(progress.found)} found`
@@ -260,17 +262,17 @@ function End({ of, topic, query }: { of: Search; topic: string; query: Query }) 
     return (
       <p class="end">
         <button type="button" onClick={of.goOn}>
-          {query.q ? "Go on searching" : !query.from || query.from === "newest" ? "Older records" : "Later records"}
+          {query.q ? "Continue the search" : !query.from || query.from === "newest" ? "Older records" : "Newer records"}
         </button>
       </p>
     );
   }
-  if (of.rows.length > 0) return <p class="end soft">That is all.</p>;
-  if (query.q || query.from || query.p) return <Empty title="No record is like this" />;
+  if (of.rows.length > 0) return <p class="end soft">There are no more records.</p>;
+  if (query.q || query.from || query.p) return <Empty title="No matching records" />;
   return (
     <Empty title="There are no records yet">
       <p>
-        <a href={to(["topics", topic, "produce"])}>Write one here</a>, or with any Kafka client:
+        <a href={to(["topics", topic, "produce"])}>Produce one here</a>, or use any Kafka client:
       </p>
       <Command>{`echo hello | kcat -P -b ${location.host} -t ${topic}`}</Command>
     </Empty>

@@ -14,11 +14,11 @@ import { Text } from "../parts/text.tsx";
 type Target = "earliest" | "latest" | "time" | "offset" | "shift";
 
 const TARGETS: Record<Target, string> = {
-  earliest: "to the first records that are kept",
-  latest: "behind the last records",
-  time: "to a time",
-  offset: "to an offset",
-  shift: "by so many records",
+  earliest: "Earliest offset",
+  latest: "Latest offset",
+  time: "Timestamp",
+  offset: "Specific offset",
+  shift: "Shift by a number of records",
 };
 
 const TIMED_OUT = 7;
@@ -34,32 +34,32 @@ export function whereTo(target: Target, typed: string): Where | { fault: string 
       return { latest: {} };
     case "time": {
       const ms = new Date(typed).getTime();
-      return Number.isNaN(ms) ? { fault: "Which time?" } : { timestampMs: String(ms) };
+      return Number.isNaN(ms) ? { fault: "Enter a date and time" } : { timestampMs: String(ms) };
     }
     case "offset":
-      return /^\d{1,19}$/.test(typed) ? { offset: typed } : { fault: "An offset is a number from 0 on" };
+      return /^\d{1,19}$/.test(typed) ? { offset: typed } : { fault: "Enter an offset of 0 or more" };
     case "shift":
-      return /^-?\d{1,18}$/.test(typed) ? { shiftBy: typed } : { fault: "A number; with a minus: back" };
+      return /^-?\d{1,18}$/.test(typed) ? { shiftBy: typed } : { fault: "Enter a positive or negative integer" };
   }
 }
 
 function difference(offset: ResetOffset): string {
   if (offset.before === undefined || offset.after === undefined) return "";
   const step = BigInt(offset.after) - BigInt(offset.before);
-  if (step === 0n) return "as it is";
-  return step > 0n ? `skips ${count(step)}` : `repeats ${count(-step)}`;
+  if (step === 0n) return "unchanged";
+  return step > 0n ? `skips ${count(step)}` : `replays ${count(-step)}`;
 }
 
 const COLUMNS: Column<ResetOffset>[] = [
   { name: "partition", title: "Partition", kind: "wide", cell: (row) => `${row.topic} ${row.partition}` },
-  { name: "before", title: "Now", kind: "number", cell: (row) => row.before ?? "nothing" },
+  { name: "before", title: "Current", kind: "number", cell: (row) => row.before ?? "none" },
   {
     name: "after",
-    title: "Then",
+    title: "New",
     kind: "number",
     cell: (row) => {
       const error = refusal(row.error);
-      return error ? <Text of={error.message} /> : (row.after ?? "nothing");
+      return error ? <Text of={error.message} /> : (row.after ?? "none");
     },
   },
   { name: "difference", title: "Records", kind: "number", cell: difference },
@@ -106,7 +106,7 @@ export function Reset({ group }: { group: DescribeGroupResponse }) {
       if (error) throw error;
       setPlan(undefined);
       setOutcome(answer.offsets);
-      say("The offsets are set");
+      say("The offsets were reset");
     } catch (cause) {
       const error = asFailure(cause);
       // It may have been done. A shift that is repeated would go further: the offsets tell.
@@ -120,9 +120,9 @@ export function Reset({ group }: { group: DescribeGroupResponse }) {
   if (group.members.length > 0) return <Busy members={group.members} />;
   return (
     <div class="reset">
-      <Form does="Show what would happen" waits={"fault" in where ? where.fault : ""} run={preview}>
+      <Form does="Preview" waits={"fault" in where ? where.fault : ""} run={preview}>
         <fieldset class="stack">
-          <legend>Move what is committed</legend>
+          <legend>Reset the committed offsets</legend>
           {Object.entries(TARGETS).map(([key, name]) => (
             <label key={key}>
               <input
@@ -151,14 +151,14 @@ export function Reset({ group }: { group: DescribeGroupResponse }) {
           </Field>
         )}
         {(target === "offset" || target === "shift") && (
-          <Field name={target === "offset" ? "Offset" : "Records, with a minus to read again"}>
+          <Field name={target === "offset" ? "Offset" : "Records (negative to rewind)"}>
             <input type="text" value={typed} onInput={(event) => changed(() => type(event.currentTarget.value))} />
           </Field>
         )}
         {topics.length > 1 && (
-          <Field name="Of">
+          <Field name="Topic">
             <select value={topic} onChange={(event) => changed(() => setTopic(event.currentTarget.value))}>
-              <option value="">all topics</option>
+              <option value="">All topics</option>
               {topics.map((name) => (
                 <option key={name}>{name}</option>
               ))}
@@ -166,15 +166,20 @@ export function Reset({ group }: { group: DescribeGroupResponse }) {
           </Field>
         )}
       </Form>
-      {doubt && <Trouble what="It may have been done; the Lag page shows what is committed now" error={doubt} />}
-      {outcome && <Offsets title="Done" of={outcome} />}
+      {doubt && (
+        <Trouble
+          what="The reset may have been applied. Check the committed offsets on the Lag tab before you retry"
+          error={doubt}
+        />
+      )}
+      {outcome && <Offsets title="Applied offsets" of={outcome} />}
       {plan && (
         <section>
-          <Offsets title="What would happen" of={plan.offsets} />
+          <Offsets title="Planned offsets" of={plan.offsets} />
           <Form
-            does="Set these offsets"
+            does="Apply these offsets"
             kind="danger"
-            waits={isReadOnly ? "This console only reads" : ""}
+            waits={isReadOnly ? "This console is read-only" : ""}
             run={execute}
           >
             {null}
@@ -193,7 +198,7 @@ function Busy({ members }: { members: GroupMember[] }) {
   return (
     <div class="empty">
       <h2>Stop the group's consumers first</h2>
-      <p>Offsets can be set while nobody reads. These do:</p>
+      <p>Offsets can be reset only while the group is empty. These members are active:</p>
       <ul>
         {members.slice(0, 20).map((member) => (
           <li key={member.memberId}>

@@ -11,10 +11,11 @@ export function Settings({ query }: { query: Query }) {
     <>
       <Title of="Settings" />
       <p class="soft">
-        What holds at broker {session?.brokerId ?? "…"}. A change counts for every broker that has no value of its own.{" "}
+        These are the effective settings of broker {session?.brokerId ?? "…"}. A change here sets the cluster-wide
+        default, which applies to every broker without its own override.{" "}
         {brokers.map(({ brokerId }, at) => (
           <>
-            {at === 0 ? "Those of " : ", "}
+            {at === 0 ? "Per-broker settings: " : ", "}
             <a key={brokerId} href={to(["nodes", brokerId, "settings"])}>
               broker {brokerId}
             </a>

@@ -53,9 +53,9 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
 
 function Gone({ name }: { name: string }) {
   return (
-    <Empty title="There is no such topic">
+    <Empty title="Topic not found">
       <p>
-        It may have been deleted. <a href={to(["topics"], { q: name })}>Look for names like it</a>
+        It may have been deleted. <a href={to(["topics"], { q: name })}>Search for similar names</a>
       </p>
     </Empty>
   );
@@ -67,22 +67,22 @@ function Delete({ topic, partitions, close }: { topic: string; partitions: numbe
     const { topics } = await call("AdminDeleteTopics", { names: [topic] }, { timeoutMs: 35_000 });
     const error = refusal(topics[0]?.error);
     if (error) throw error;
-    if (topics.length === 0) throw new Failure("UNKNOWN", "The broker did not say what became of the topic");
+    if (topics.length === 0) throw new Failure("UNKNOWN", "The broker's response has no result for this topic");
     refresh("topics");
-    say(`Topic ${topic} is deleted`);
+    say(`Deleted topic ${topic}`);
     go(to(["topics"]));
   };
   return (
     <Dialog title={`Delete ${topic}`} close={close}>
       <Form
-        does="Delete for good"
+        does="Delete permanently"
         kind="danger"
         waits={typed === topic ? "" : "The name does not match yet"}
         run={run}
         close={close}
       >
         <p>
-          All records {partitions !== undefined && `in ${counted(partitions, "partition")} `}are removed from every
+          All records {partitions !== undefined && `in ${counted(partitions, "partition")} `}will be deleted from every
           broker.
         </p>
         <Field name={`Type ${topic} to confirm`}>

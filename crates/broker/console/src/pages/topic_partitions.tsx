@@ -28,7 +28,7 @@ function Condition({ of }: { of: Row }) {
   if (of.leader < 0) return <State tone="bad">offline</State>;
   const missing = of.replicas.filter((id) => !of.isr.includes(id));
   return missing.length > 0 ? (
-    <State tone="warn">without {missing.join(", ")}</State>
+    <State tone="warn">out of sync: {missing.join(", ")}</State>
   ) : (
     <State tone="ok">in sync</State>
   );
@@ -57,7 +57,7 @@ const columns = (topic: string): Column<Row>[] => [
   { name: "replicas", title: "Replicas", from: "middle", cell: (row) => brokers(row.replicas) },
   { name: "isr", title: "ISR", from: "middle", cell: (row) => brokers(row.isr) },
   { name: "elr", title: "ELR", from: "large", cell: (row) => (row.elr.length > 0 ? brokers(row.elr) : "–") },
-  { name: "first", title: "First offset", kind: "number", from: "middle", cell: (row) => row.first ?? "…" },
+  { name: "first", title: "Start offset", kind: "number", from: "middle", cell: (row) => row.first ?? "…" },
   {
     name: "end",
     title: "End offset",
@@ -131,7 +131,7 @@ function held(rows: Row[]): string {
     if (!first || !end || first === "?" || end === "?") return "";
     offsets += BigInt(end) - BigInt(first);
   }
-  return `${count(offsets)} offsets are kept`;
+  return `${count(offsets)} offsets retained`;
 }
 
 function Add({ topic, close }: { topic: TopicDescription; close: () => void }) {
@@ -142,16 +142,17 @@ function Add({ topic, close }: { topic: TopicDescription; close: () => void }) {
     const error = refusal(answer.error);
     if (error) throw error;
     refresh("topic");
-    say(`${topic.name} has ${total} partitions`);
+    say(`${topic.name} now has ${total} partitions`);
     close();
   };
   return (
     <Dialog title={`Add partitions to ${topic.name}`} close={close}>
-      <Form does="Add" waits={Number(total) > now ? "" : `There are ${now} already`} run={run} close={close}>
+      <Form does="Add" waits={Number(total) > now ? "" : `Enter a number greater than ${now}`} run={run} close={close}>
         <p>
-          New records with a key may go to another partition than earlier ones with the same key. There is no way back.
+          New records may go to a different partition than earlier records with the same key. You cannot reduce the
+          number of partitions later.
         </p>
-        <Field name="Partitions in all">
+        <Field name="Total number of partitions">
           <input type="number" min={now + 1} value={total} onInput={(event) => set(event.currentTarget.value)} />
         </Field>
       </Form>

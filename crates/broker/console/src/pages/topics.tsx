@@ -75,7 +75,7 @@ const COLUMNS: Column<TopicSummary>[] = [
   },
   {
     name: "in",
-    title: "Written",
+    title: "Bytes in",
     kind: "number",
     from: "large",
     by: (topic) => topic.figures?.bytesInPerSecond ?? 0,
@@ -83,7 +83,7 @@ const COLUMNS: Column<TopicSummary>[] = [
   },
   {
     name: "out",
-    title: "Read",
+    title: "Bytes out",
     kind: "number",
     from: "middle",
     by: (topic) => topic.figures?.bytesOutPerSecond ?? 0,
@@ -107,8 +107,8 @@ export function Topics({ query }: { query: Query }) {
       <div class="tools">
         <input
           type="search"
-          aria-label="Part of a topic's name"
-          placeholder="Part of a name"
+          aria-label="Filter topics by name"
+          placeholder="Filter by name"
           value={query.q ?? ""}
           onInput={(event) => refine({ q: event.currentTarget.value })}
         />
@@ -148,7 +148,7 @@ function None({ typed }: { typed: string | undefined }) {
   if (typed) return <Empty title={`No topic has “${plain(typed)}” in its name`} />;
   return (
     <Empty title="There are no topics yet">
-      <p>Create one above, or write to it with any Kafka client:</p>
+      <p>Create one above, or produce to a new topic with any Kafka client:</p>
       <Command>{`echo hello | kcat -P -b ${location.host} -t greetings`}</Command>
     </Empty>
   );
@@ -183,14 +183,14 @@ function Create({ close }: { close: () => void }) {
     const error = refusal(topics[0]?.error);
     if (error) throw error;
     refresh("topics");
-    say(`Topic ${name} is there`);
+    say(`Created topic ${name}`);
     go(to(["topics", name]));
   };
   return (
     <Dialog title="Create a topic" close={close}>
       <Form
         does="Create"
-        waits={!name ? "It needs a name" : configs === null ? "Each setting is key=value" : ""}
+        waits={!name ? "Enter a name" : configs === null ? "Write each setting as key=value" : ""}
         run={run}
         close={close}
       >
@@ -205,7 +205,7 @@ function Create({ close }: { close: () => void }) {
           />
         </Field>
         <div class="fields">
-          <Field name="Partitions" hint="Empty: num.partitions">
+          <Field name="Partitions" hint="Default: num.partitions">
             <input
               type="number"
               min="1"
@@ -213,11 +213,11 @@ function Create({ close }: { close: () => void }) {
               onInput={(event) => setPartitions(event.currentTarget.value)}
             />
           </Field>
-          <Field name="Replicas" hint="Empty: default.replication.factor">
+          <Field name="Replication factor" hint="Default: default.replication.factor">
             <input type="number" min="1" value={replicas} onInput={(event) => setReplicas(event.currentTarget.value)} />
           </Field>
         </div>
-        <Field name="Settings" hint="One a line; empty: the cluster's defaults">
+        <Field name="Settings" hint="One key=value per line. Other settings use the cluster's defaults.">
           <textarea
             rows={3}
             placeholder="cleanup.policy=compact"

@@ -12,11 +12,11 @@ import { say } from "./said.tsx";
 import { Prose, Text } from "./text.tsx";
 
 const SOURCES: Record<string, string> = {
-  DYNAMIC_TOPIC_CONFIG: "set for this topic",
-  DYNAMIC_BROKER_CONFIG: "set for this broker",
-  DYNAMIC_DEFAULT_BROKER_CONFIG: "set for the cluster",
-  GROUP_CONFIG: "set for this group",
-  STATIC_BROKER_CONFIG: "the broker's file",
+  DYNAMIC_TOPIC_CONFIG: "topic override",
+  DYNAMIC_BROKER_CONFIG: "broker override",
+  DYNAMIC_DEFAULT_BROKER_CONFIG: "cluster-wide default",
+  GROUP_CONFIG: "group override",
+  STATIC_BROKER_CONFIG: "broker configuration file",
   DEFAULT_CONFIG: "default",
 };
 
@@ -54,8 +54,8 @@ export function Configs({ scope, name, query, changes = { scope, name } }: Confi
       <div class="tools">
         <input
           type="search"
-          aria-label="Part of a setting's name or meaning"
-          placeholder="Name or meaning"
+          aria-label="Filter settings by name or description"
+          placeholder="Name or description"
           value={query.q ?? ""}
           onInput={(event) => refine({ q: event.currentTarget.value })}
         />
@@ -65,7 +65,7 @@ export function Configs({ scope, name, query, changes = { scope, name } }: Confi
             checked={Boolean(query.changed)}
             onChange={(event) => refine({ changed: event.currentTarget.checked ? "1" : "" })}
           />
-          Only those that somebody set
+          Hide defaults
         </label>
       </div>
       <Shown of={known} what="Settings">
@@ -73,7 +73,7 @@ export function Configs({ scope, name, query, changes = { scope, name } }: Confi
           const error = refusal(data.error);
           if (error) return <Empty title={error.message} />;
           const rows = data.configs.filter(fits);
-          if (rows.length === 0) return <Empty title="No setting is like this" />;
+          if (rows.length === 0) return <Empty title="No matching settings" />;
           return <List rows={rows} edit={isReadOnly ? undefined : edit} />;
         }}
       </Shown>
@@ -92,7 +92,7 @@ function List({ rows, edit }: { rows: ConfigDescription[]; edit: ((config: Confi
             <th scope="col">Setting</th>
             <th scope="col">Value</th>
             <th scope="col" class="from-middle">
-              Comes from
+              Source
             </th>
           </tr>
         </thead>
@@ -127,7 +127,7 @@ function useJudgement({ scope, name }: Subject, key: string, value: string, isCh
   const [said, say] = useState("");
   useEffect(() => {
     if (!isChanged) {
-      say("This is its value now");
+      say("The value is unchanged");
       return;
     }
     const asking = new AbortController();
@@ -154,7 +154,7 @@ function Edit({ scope, name, config, close }: Subject & { config: ConfigDescript
     const error = refusal((await call("AdminAlterConfigs", { scope, name, ...change })).error);
     if (error) throw error;
     refresh("configs/");
-    say(`${config.name} is ${change.set ? `set to ${value}` : "what it was before anybody set it"}`);
+    say(change.set ? `Set ${config.name} to ${value}` : `Removed the override of ${config.name}`);
     close();
   };
   return (
@@ -163,13 +163,15 @@ function Edit({ scope, name, config, close }: Subject & { config: ConfigDescript
         <Prose of={config.documentation} />
       </p>
       <Form does="Save" waits={judgement} run={() => alter({ set: { [config.name]: value } })} close={close}>
-        <Field name="Value" hint={`Now: ${SOURCES[config.source] ?? config.source}`}>
+        <Field name="Value" hint={`Current source: ${SOURCES[config.source] ?? config.source}`}>
           <input type="text" value={value} spellcheck={false} onInput={(event) => type(event.currentTarget.value)} />
         </Field>
       </Form>
       {config.source === OWN[scope] && (
-        <Form does="Remove it here" kind="plain" run={() => alter({ delete: [config.name] })}>
-          <p class="soft">Without a value of its own, the next more general one counts.</p>
+        <Form does="Remove the override" kind="plain" run={() => alter({ delete: [config.name] })}>
+          <p class="soft">
+            Without this override, the setting inherits its value from the next level or uses its default.
+          </p>
         </Form>
       )}
     </Dialog>

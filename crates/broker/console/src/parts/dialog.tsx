@@ -62,7 +62,7 @@ export function Form({ does, waits, kind = "primary", run, close, children }: Fo
   return (
     <form onSubmit={submit}>
       {children}
-      {error && <Trouble what="Not done" error={error} />}
+      {error && <Trouble what="The request failed" error={error} />}
       <footer>
         {waits && <span class="soft">{waits}</span>}
         {close && (

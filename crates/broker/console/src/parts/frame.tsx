@@ -18,7 +18,7 @@ function Bar({ here }: { here: string }) {
   return (
     <header class="bar">
       <button type="button" class="skip" onClick={skip}>
-        To the content
+        Skip to content
       </button>
       <a class="brand" href={to([])}>
         <svg viewBox="0 0 32 32" aria-hidden="true">
@@ -35,15 +35,15 @@ function Bar({ here }: { here: string }) {
       </nav>
       <div class="tools">
         {session?.access === "read" && (
-          <span class="badge" title="This broker's console changes nothing">
-            read only
+          <span class="badge" title="This broker's console does not allow you to make changes">
+            read-only
           </span>
         )}
         {session?.user && <Text class="user" of={session.user.replace(/^User:/, "")} />}
         <button type="button" onClick={() => openDialog("palette")} aria-keyshortcuts="Control+K">
           Find <kbd>Ctrl K</kbd>
         </button>
-        <button type="button" onClick={() => openDialog("help")} aria-label="Keys and appearance">
+        <button type="button" onClick={() => openDialog("help")} aria-label="Shortcuts and appearance">
           ?
         </button>
       </div>
@@ -93,7 +93,7 @@ function Unreachable({ error, others }: { error: Failure; others: Other[] }) {
     <div class="alarm bad" role="alert">
       <Icon tone="bad" />
       <span>
-        <Text of={error.message} />: what is shown may be old. {others.length > 0 && "The same page at "}
+        <Text of={error.message} />. The data on this page may be stale. {others.length > 0 && "Open this page on "}
         {others.map(({ id, address }, at) => (
           <>
             {at > 0 && ", "}

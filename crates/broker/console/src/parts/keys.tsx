@@ -62,7 +62,7 @@ export function openDialog(which: "palette" | "help"): void {
 function Help({ close }: { close: () => void }) {
   const { keys, theme } = useWishes();
   return (
-    <Dialog title="Keys and appearance" close={close}>
+    <Dialog title="Shortcuts and appearance" close={close}>
       <dl class="keys">
         <dt>
           <kbd>Ctrl</kbd> <kbd>K</kbd>
@@ -91,19 +91,19 @@ function Help({ close }: { close: () => void }) {
           checked={keys === "on"}
           onChange={(event) => wish("keys", event.currentTarget.checked ? "on" : "off")}
         />
-        Single keys are commands
+        Enable single-key shortcuts
       </label>
       <fieldset class="choice">
         <legend>Appearance</legend>
         {(["system", "light", "dark"] as const).map((name) => (
           <label key={name}>
             <input type="radio" name="theme" checked={theme === name} onChange={() => wish("theme", name)} />
-            {name === "system" ? "As the system" : name === "light" ? "Light" : "Dark"}
+            {name === "system" ? "System" : name === "light" ? "Light" : "Dark"}
           </label>
         ))}
       </fieldset>
       <p class="soft">
-        <a href="console/licences.txt">Licences</a> of what these pages are made with
+        <a href="console/licences.txt">Licences</a> of the libraries that the console uses
       </p>
     </Dialog>
   );

@@ -72,10 +72,10 @@ export function LagChart({ samples }: { samples: LagSample[] }) {
   const records = samples.map((sample) => Number(sample.records));
   return (
     <>
-      <Chart times={times} line={{ title: "Behind in time", values: seconds, written: duration }} />
+      <Chart times={times} line={{ title: "Time lag", values: seconds, written: duration }} />
       <Chart
         times={times}
-        line={{ title: "Behind in records", values: records, written: (value) => count(Math.round(value)) }}
+        line={{ title: "Lag in records", values: records, written: (value) => count(Math.round(value)) }}
       />
     </>
   );

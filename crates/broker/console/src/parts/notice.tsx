@@ -16,7 +16,7 @@ export function Trouble({ what, error, again }: { what: string; error: Failure; 
       </p>
       {again && (
         <button type="button" onClick={again}>
-          Try again
+          Retry
         </button>
       )}
     </div>
@@ -39,7 +39,7 @@ function Stale({ since, error }: { since: number; error: Failure }) {
     <p class="stale">
       <Icon tone="warn" />
       <span>
-        As it was {duration(Math.max(1, age))} ago. <Text of={error.message} />.
+        Last updated {duration(Math.max(1, age))} ago. <Text of={error.message} />.
       </span>
     </p>
   );
@@ -56,7 +56,7 @@ export function Shown<T>({
   children: (data: T) => ComponentChildren;
 }) {
   if (of.data === undefined) {
-    if (of.error) return <Trouble what={`${what} cannot be shown`} error={of.error} again={of.again} />;
+    if (of.error) return <Trouble what={`${what} could not be loaded`} error={of.error} again={of.again} />;
     return <p class="loading">Loading…</p>;
   }
   return (
@@ -74,7 +74,7 @@ export function Missing({ of, what }: { of: string[]; what: string }) {
     <div class="stale" role="status">
       <Icon tone="warn" />
       <span>
-        {what} {of.length === 1 ? "is" : "are"} incomplete:{" "}
+        {what} are incomplete:{" "}
         {of.map((reason, at) => (
           <>
             {at > 0 && "; "}

@@ -73,7 +73,7 @@ export function Palette({ close }: { close: () => void }) {
         }}
         onKeyDown={pressed}
       />
-      <div id="targets" role="listbox" aria-label="Found">
+      <div id="targets" role="listbox" aria-label="Results">
         {targets.map((target, at) => (
           // biome-ignore lint/a11y/useKeyWithClickEvents: the keys are the field's
           <div
@@ -90,7 +90,7 @@ export function Palette({ close }: { close: () => void }) {
           </div>
         ))}
       </div>
-      {targets.length === 0 && <p class="soft">Nothing has this in its name.</p>}
+      {targets.length === 0 && <p class="soft">No topic, group or page matches.</p>}
     </Dialog>
   );
 }

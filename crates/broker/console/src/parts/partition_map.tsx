@@ -31,7 +31,7 @@ function stateOf(partition: PartitionDescription): "offline" | "behind" | "" {
 /** A partition in words, for those who point at it. */
 export function inWords(partition: PartitionDescription): string {
   const missing = partition.replicas.filter((id) => !partition.isr.includes(id));
-  const leader = partition.leader < 0 ? "nobody leads it" : `led by broker ${partition.leader}`;
+  const leader = partition.leader < 0 ? "no leader" : `led by broker ${partition.leader}`;
   const behind = missing.length > 0 ? `; not in sync: ${list(missing)}` : `; in sync: ${list(partition.isr)}`;
   return `Partition ${partition.partition}: ${leader}${behind}`;
 }
@@ -42,8 +42,8 @@ function Tile({ name, partitions }: { name: string; partitions: PartitionDescrip
   const offline = inState("offline");
   const behind = inState("behind");
   const label = [
-    offline.length > 0 && `nobody leads ${ranges(offline)}`,
-    behind.length > 0 && `replicas are missing in ${ranges(behind)}`,
+    offline.length > 0 && `offline: ${ranges(offline)}`,
+    behind.length > 0 && `under-replicated: ${ranges(behind)}`,
   ].filter(Boolean);
   return (
     <li>
@@ -75,7 +75,7 @@ export function PartitionMap({ topics }: { topics: TopicSummary[] }) {
   const left = topics.length - names.length;
   return (
     <section class="map">
-      <h2>Who leads what</h2>
+      <h2>Partition leaders</h2>
       <Shown of={known} what="Partitions">
         {(data) => (
           <ul>
@@ -88,11 +88,11 @@ export function PartitionMap({ topics }: { topics: TopicSummary[] }) {
         )}
       </Shown>
       <p class="legend">
-        A cell is a partition, its number the broker that leads it. <span class="cell behind">1</span> a replica is not
-        in sync <span class="cell offline">×</span> nobody leads it
+        Each cell is a partition and shows its leader's broker id. <span class="cell behind">1</span> under-replicated{" "}
+        <span class="cell offline">×</span> offline
         {left > 0 && (
           <>
-            . <a href={to(["topics"])}>{count(left)} more topics</a> are well
+            . <a href={to(["topics"])}>{count(left)} more topics</a> are not shown
           </>
         )}
       </p>

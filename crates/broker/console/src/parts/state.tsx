@@ -31,7 +31,7 @@ export function State({ tone, children }: { tone: Tone; children: ComponentChild
 export const toneOf = (level: HealthLevel): Tone => (level === "OK" ? "ok" : level === "WARNING" ? "warn" : "bad");
 
 const TRENDS: Record<LagTrend, [Tone, string]> = {
-  TREND_UNKNOWN: ["none", "not known yet"],
+  TREND_UNKNOWN: ["none", "no trend yet"],
   CATCHING_UP: ["ok", "catching up"],
   STEADY: ["ok", "steady"],
   FALLING_BEHIND: ["warn", "falling behind"],

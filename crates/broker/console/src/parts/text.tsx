@@ -19,7 +19,7 @@ export function Text({ of, class: name }: { of: string; class?: string | undefin
         typeof part === "string" ? (
           part
         ) : (
-          <span class="unseen" title="A character that cannot be seen">
+          <span class="unseen" title="An invisible character">
             {part.escape}
           </span>
         ),

@@ -102,7 +102,7 @@ export function Value({ name, base64, whole, download, words }: ValueProps) {
       <section class="value">
         <h3>{name}</h3>
         <p>
-          <span class="badge">{what}</span> <span class="soft">{what === "null" ? "there is none" : "0 bytes"}</span>
+          <span class="badge">{what}</span> <span class="soft">{what === "null" ? "no data" : "0 bytes"}</span>
         </p>
       </section>
     );
@@ -130,7 +130,7 @@ export function Value({ name, base64, whole, download, words }: ValueProps) {
         {text !== null && !isCut && (
           <button
             type="button"
-            onClick={() => copy(text).then((done) => say(done ? `${name} copied` : "Nothing was copied"))}
+            onClick={() => copy(text).then((done) => say(done ? `${name} copied` : "Could not copy to the clipboard"))}
           >
             Copy
           </button>
@@ -144,8 +144,10 @@ export function Value({ name, base64, whole, download, words }: ValueProps) {
           <Text of={words} />
         </p>
       )}
-      {isCut && <p class="words">The first {inBytes(bytes.length)} are shown; the download has everything.</p>}
-      {schema !== null && <p class="words">Begins like a value with schema {schema} of a schema registry.</p>}
+      {isCut && <p class="words">The first {inBytes(bytes.length)} are shown. Download it to get all of the data.</p>}
+      {schema !== null && (
+        <p class="words">The first bytes look like a Schema Registry header with schema id {schema}.</p>
+      )}
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: what scrolls has to be reached by keys */}
       <section class="bytes-shown" aria-label={name} tabIndex={0}>
         <pre>
