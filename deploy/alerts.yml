@@ -20,7 +20,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions have no leader."
+          summary: "{{ $value }} partitions are offline because they have no leader."
           runbook: docs/operations.md#partitionswithoutleader
 
       - alert: PartitionsBelowMinIsr
@@ -28,14 +28,14 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions refuse acks=all."
+          summary: "{{ $value }} partitions are below min.insync.replicas and reject produce requests with acks=all."
           runbook: docs/operations.md#partitionsbelowminisr
 
       - alert: UncleanLeaderElection
         expr: sum by (job) (increase(ottla_controller_unclean_leader_elections_total[15m])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "A replica that was not in sync became leader. Acknowledged records may be lost."
+          summary: "An unclean leader election made an out-of-sync replica the leader. Acknowledged records may be lost."
           runbook: docs/operations.md#uncleanleaderelection
 
       - alert: BrokerNotReady
@@ -47,7 +47,7 @@ groups:
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: "Broker {{ $labels.instance }} is down or not in service."
+          summary: "Broker {{ $labels.instance }} is down or not ready."
           runbook: docs/operations.md#brokernotready
 
       - alert: LogDirectoryOffline
@@ -55,7 +55,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Log directory {{ $labels.directory }} of {{ $labels.instance }} is offline."
+          summary: "Log directory {{ $labels.directory }} on {{ $labels.instance }} is offline."
           runbook: docs/operations.md#logdirectoryoffline
 
       - alert: FlushFailed
@@ -70,7 +70,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.directory }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} free."
+          summary: "Log directory {{ $labels.directory }} on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free disk space."
           runbook: docs/operations.md#diskfillsup
 
       - alert: DiskFull
@@ -78,7 +78,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.directory }} of {{ $labels.instance }} takes no records from producers."
+          summary: "Log directory {{ $labels.directory }} on {{ $labels.instance }} is full and rejects produce requests."
           runbook: docs/operations.md#diskfull
 
       - alert: PartitionsUnderReplicated
@@ -86,7 +86,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions have a replica that is not in sync."
+          summary: "{{ $value }} partitions are under-replicated."
           runbook: docs/operations.md#partitionsunderreplicated
 
       - alert: PartitionsAtMinIsr
@@ -98,7 +98,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One more missing replica stops acks=all on some partitions."
+          summary: "Some partitions are at min.insync.replicas. If they lose another replica, they reject produce requests with acks=all."
           runbook: docs/operations.md#partitionsatminisr
 
       - alert: BrokersFenced
@@ -131,7 +131,7 @@ groups:
           unless on (job) (time() - ottla_process_start_time_seconds < 600 and ottla_broker_ready)
         labels: {severity: warning}
         annotations:
-          summary: "Followers fall out of sync although no broker was restarted."
+          summary: "ISRs are shrinking although no broker was restarted."
           runbook: docs/operations.md#isrshrinks
 
       - alert: LeadersImbalanced
@@ -146,7 +146,7 @@ groups:
         expr: ottla_log_cleaner_uncleanable_partitions > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} compacted logs on {{ $labels.instance }} cannot be cleaned."
+          summary: "{{ $value }} partitions on {{ $labels.instance }} cannot be compacted by the log cleaner."
           runbook: docs/operations.md#lognotcleaned
 
       - alert: ControllersReplaceEachOther
@@ -154,7 +154,7 @@ groups:
         expr: sum by (job) (increase(ottla_controller_elections_total[15m])) > 2.5
         labels: {severity: warning}
         annotations:
-          summary: "More than two controller elections in 15 minutes."
+          summary: "There were more than two controller elections in 15 minutes."
           runbook: docs/operations.md#controllersreplaceeachother
 
       - alert: MetadataBehind
@@ -165,14 +165,14 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Broker {{ $labels.instance }} acts on old metadata."
+          summary: "Broker {{ $labels.instance }} lags behind the metadata log and uses stale metadata."
           runbook: docs/operations.md#metadatabehind
 
       - alert: MetadataContradicts
         expr: ottla_controller_metadata_errors_total > 0
         labels: {severity: warning}
         annotations:
-          summary: "Controller {{ $labels.instance }} skipped a record of the metadata log."
+          summary: "Controller {{ $labels.instance }} skipped an inconsistent record in the metadata log."
           runbook: docs/operations.md#metadatacontradicts
 
       - alert: DiskSlow
@@ -180,7 +180,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "fsync on {{ $labels.instance }} takes {{ $value | humanizeDuration }} (p99)."
+          summary: "The p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           runbook: docs/operations.md#diskslow
 
       - alert: ControllerDiskSlow
@@ -188,7 +188,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "fsync on controller {{ $labels.instance }} takes {{ $value | humanizeDuration }} (p99)."
+          summary: "The p99 fsync latency on controller {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           runbook: docs/operations.md#controllerdiskslow
 
       - alert: DiskTooBusy
@@ -196,7 +196,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses requests because its disks cannot keep up."
+          summary: "Broker {{ $labels.instance }} rejects requests because its disks are overloaded."
           runbook: docs/operations.md#disktoobusy
 
       - alert: ProduceSlow
@@ -204,7 +204,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Produce on {{ $labels.instance }} takes {{ $value | humanizeDuration }} (p99)."
+          summary: "The p99 latency of produce requests on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           runbook: docs/operations.md#produceslow
 
       - alert: RequestsFail
@@ -213,7 +213,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.request }} keeps failing with {{ $labels.error }}."
+          summary: "{{ $labels.request }} requests keep failing with {{ $labels.error }}."
           runbook: docs/operations.md#requestsfail
 
       - alert: FileDescriptorsLow
@@ -245,7 +245,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} deletes nothing by age."
+          summary: "Time-based retention is paused on {{ $labels.instance }} because the broker does not know the cluster time."
           runbook: docs/operations.md#clustertimeunknown
 
       - alert: DataLiesAside
@@ -253,7 +253,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.path }} on {{ $labels.instance }} belongs to no replica."
+          summary: "{{ $labels.path }} on {{ $labels.instance }} is a stray replica that uses disk space."
           runbook: docs/operations.md#dataliesaside
 
       - alert: TransactionHangs
@@ -261,7 +261,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} transactions on {{ $labels.instance }} will not be ended by any coordinator."
+          summary: "{{ $value }} hanging transactions on {{ $labels.instance }} block read_committed consumers."
           runbook: docs/operations.md#transactionhangs
 
       - alert: MetricNamesWithheld
@@ -269,7 +269,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Prometheus may not read the topic and group series of {{ $labels.instance }}, so lag alerts cannot fire."
+          summary: "Prometheus is not authorized to read the topic and group series of {{ $labels.instance }}, so lag alerts cannot fire."
           runbook: docs/operations.md#metricnameswithheld
 
       - alert: ConsumerBehind
@@ -277,5 +277,5 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind on {{ $labels.topic }}."
+          summary: "Consumer group {{ $labels.group }} has a lag of {{ $value | humanizeDuration }} on topic {{ $labels.topic }}."
           runbook: docs/operations.md#consumerbehind
