@@ -6,7 +6,7 @@ use protocol::{BrokerId, ErrorCode, LeaderEpoch};
 
 use crate::service::Nodes;
 
-/// Where clients reach a broker.
+/// A broker's advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NodeAddress {
     pub(crate) id: BrokerId,
@@ -15,7 +15,7 @@ pub(crate) struct NodeAddress {
     pub(crate) rack: Option<String>,
 }
 
-/// The broker's address on `listener`, where it has one.
+/// The broker's address on `listener`, if it has one.
 pub(crate) fn address(broker: &BrokerRegistration, listener: &str) -> Option<NodeAddress> {
     let endpoint = broker
         .endpoints
@@ -37,23 +37,23 @@ pub(crate) fn live_nodes(nodes: Nodes<'_>, listener: &str) -> Vec<NodeAddress> {
         .collect()
 }
 
-/// A partition as clients of one listener are told of it.
+/// A partition as advertised to one listener's clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionView {
-    /// The leader, where it lives and has an address on the listener, else the error that says so.
+    /// The leader, or an error if it is down or has no address on the listener.
     pub(crate) leader: Result<BrokerId, ErrorCode>,
-    /// Replicas whose broker does not live.
+    /// The offline replicas.
     pub(crate) offline_replicas: Vec<BrokerId>,
 }
 
 impl PartitionView {
-    /// The leader as the wire names it: −1 where there is none.
+    /// The leader id for a response, or −1 if there is no leader.
     pub(crate) fn wire_leader(&self) -> WireBrokerId {
         WireBrokerId(self.leader.map_or(-1, BrokerId::get))
     }
 }
 
-/// What clients of `listener` are told of a partition.
+/// Builds the view of a partition for clients of `listener`.
 pub(crate) fn partition(
     nodes: Nodes<'_>,
     listener: &str,
@@ -79,18 +79,18 @@ pub(crate) fn partition(
     }
 }
 
-/// Broker ids as the wire has them.
+/// Converts broker ids to the codec's type.
 pub(crate) fn wire_ids(ids: &[BrokerId]) -> Vec<WireBrokerId> {
     ids.iter().map(|id| WireBrokerId(id.get())).collect()
 }
 
-/// The partition's leader and its epoch, as hints for a client that asked the wrong broker (KIP-951). There is
-/// none where nobody leads: librdkafka would count it and then read memory that it never wrote.
+/// The leader and leader epoch to hint to a client that asked the wrong broker (KIP-951). A leaderless partition gets
+/// no hint, because librdkafka would count it and then read uninitialized memory.
 pub(crate) fn leader_hint(partition: &PartitionRegistration) -> Option<(BrokerId, LeaderEpoch)> {
     Some((partition.leader?, partition.leader_epoch))
 }
 
-/// Addresses of the brokers among `ids`, each once.
+/// The addresses of the brokers in `ids`, without duplicates.
 pub(crate) fn addresses_of(
     nodes: Nodes<'_>,
     listener: &str,
@@ -104,8 +104,8 @@ pub(crate) fn addresses_of(
         .collect()
 }
 
-/// Whom clients take for the controller: this broker where it is live, else any live one. Every broker
-/// forwards admin requests to the real one.
+/// The controller id reported to clients: this broker if it is live, otherwise any live broker. Every broker forwards
+/// admin requests to the real controller.
 pub(crate) fn stand_in_controller(nodes: Nodes<'_>, listener: &str, me: BrokerId) -> Option<BrokerId> {
     let nodes = live_nodes(nodes, listener);
     nodes

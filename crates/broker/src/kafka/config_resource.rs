@@ -1,4 +1,4 @@
-//! Configuration resources as Kafka numbers them, and changes to them by way of the controller.
+//! Parses Kafka's configuration resource types, and forwards configuration changes to the controller.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ pub(crate) fn parse(resource_type: i8, name: &str) -> Result<ConfigResource, (Er
     }
 }
 
-/// What a request wants of one resource; an item that is wrong in itself refuses the whole resource.
+/// The requested changes to one resource. One invalid entry rejects the whole resource.
 #[derive(Debug)]
 pub(crate) struct Alteration {
     pub(crate) resource_type: i8,
@@ -48,7 +48,7 @@ pub(crate) struct Alteration {
     pub(crate) configs: Result<Vec<AlterConfig>, (ErrorCode, String)>,
 }
 
-/// What became of one resource.
+/// The result for one resource.
 #[derive(Debug)]
 pub(crate) struct Altered {
     pub(crate) resource_type: i8,
@@ -57,7 +57,7 @@ pub(crate) struct Altered {
     pub(crate) message: Option<StrBytes>,
 }
 
-/// Sends the alterations that make sense to the controller. Results are in the request's order.
+/// Sends the valid alterations to the controller. Returns the results in request order.
 pub(crate) async fn alter(
     request: &Request,
     alterations: Vec<Alteration>,
@@ -80,7 +80,7 @@ pub(crate) async fn alter(
                     format!("{name} is named more than once"),
                 ))
             } else if alteration.resource_type == TOPIC && name.is_empty() {
-                // Only brokers have a default that stands for all of them.
+                // Only brokers have a default resource with an empty name.
                 Err((
                     ErrorCode::InvalidRequest,
                     "the resource names no topic".to_owned(),
@@ -100,7 +100,7 @@ pub(crate) async fn alter(
                         resource_name: name.clone(),
                         configs,
                     });
-                    // Until the controller has said otherwise.
+                    // A placeholder that the controller's result replaces.
                     admin::refusal(
                         ErrorCode::RequestTimedOut,
                         "the controller did not answer for this resource",

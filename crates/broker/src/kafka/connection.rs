@@ -36,14 +36,14 @@ use crate::login::{StaleGuard, StaleMetadata, Verifier};
 use crate::metric_names;
 use crate::service::{Caller, ClientConnection, Identity, QuotaViolationPolicy, Service};
 
-/// Produce requests of one connection that may wait for their acknowledgements together.
+/// The maximum number of Produce requests per connection that wait for acknowledgements concurrently.
 const PIPELINE: usize = 64;
 
 /// The byte limit for pipelined Produce requests. A connection holds at most this much memory plus two requests of the
 /// maximum size.
 const PIPELINE_BYTES: usize = 32 << 20;
 
-/// Where a connection came in.
+/// A connection's listener and client details.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionInfo {
     /// The listener's name.
@@ -242,7 +242,7 @@ async fn run(
             {
                 let frame = match frame {
                     Err(_) if answered => return Err(Ended::Idle),
-                    // A long poll is not idleness.
+                    // A connection with a request in flight, such as a long poll, is not idle.
                     Err(_) => {
                         deadline = Instant::now() + idle;
                         continue;
@@ -281,7 +281,7 @@ impl From<Option<Answer>> for Served {
     }
 }
 
-/// A request that is being started, with its bytes.
+/// A request in its ordered first phase. It resolves to the request's size and its pending response.
 type Start = BoxFuture<'static, Result<(usize, InFlight), Refused>>;
 
 /// Starts a request, which holds `memory` until its response is ready. The returned future records request metrics.

@@ -21,13 +21,13 @@ pub(crate) enum Refused {
     /// The guard found a length or count that does not fit the frame.
     #[error("malformed request: {0}")]
     Malformed(#[from] guard::GuardError),
-    /// No such API here.
+    /// The API key is unknown or not served.
     #[error("API key {0} is not served")]
     UnknownApi(i16),
     /// The API is served, but not in this version.
     #[error("{key:?} is not served in version {version}")]
     UnsupportedVersion {
-        /// Which API.
+        /// The API key.
         key: ApiKey,
         /// The client's version.
         version: i16,
@@ -35,9 +35,9 @@ pub(crate) enum Refused {
     /// The request passed the guard, but the codec could not decode it.
     #[error("{key:?} version {version} cannot be decoded: {reason}")]
     Undecodable {
-        /// Which API.
+        /// The API key.
         key: ApiKey,
-        /// Which version.
+        /// The request version.
         version: i16,
         /// The codec's error message.
         reason: String,
@@ -66,7 +66,7 @@ pub(crate) struct Checked {
     pub(crate) body: Bytes,
 }
 
-/// What a frame asks for.
+/// The kind of request in a frame.
 #[derive(Debug)]
 pub(crate) enum Classified {
     /// A request for a handler.

@@ -1,7 +1,7 @@
-//! Writes Fetch answers, versions 4–17, around record batches that are not copied.
+//! Encodes Fetch responses, versions 4–17, without copying record batches.
 //!
-//! The codec crate would copy every batch into one buffer; here the envelope is written by hand and
-//! batches stay the chunks they were read as. A test decodes each version with the codec crate.
+//! The codec crate would copy every batch into one buffer. Here the surrounding fields are encoded directly, and
+//! batches stay in the chunks they were read into. A test decodes each version with the codec crate.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
@@ -10,7 +10,7 @@ use storage::Records;
 
 use super::{Answer, cluster_view::NodeAddress};
 
-/// The answer for one partition.
+/// The response for one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct FetchedPartition {
     pub(crate) partition: PartitionIndex,
@@ -18,20 +18,19 @@ pub(crate) struct FetchedPartition {
     pub(crate) high_watermark: Option<Offset>,
     pub(crate) last_stable_offset: Option<Offset>,
     pub(crate) log_start_offset: Option<Offset>,
-    /// Where the client's log parts from ours (KIP-595; sent where the client told its last epoch).
+    /// The point at which the client's log diverges (KIP-595). Sent only if the client gave its last fetched epoch.
     pub(crate) diverging: Option<(LeaderEpoch, Offset)>,
-    /// Which of the records do not count, by the first offsets of their transactions; `None` for a client that wants
-    /// all of them.
+    /// The aborted transactions, ordered by first offset. `None` for a read-uncommitted client.
     pub(crate) aborted: Option<Vec<AbortedTransaction>>,
-    /// Who leads now, for a client that asked the wrong broker (KIP-951).
+    /// The current leader, for a client that asked the wrong broker (KIP-951).
     pub(crate) current_leader: Option<(BrokerId, LeaderEpoch)>,
-    /// The replica that the client had better read from (KIP-392).
+    /// The replica that the client should fetch from instead (KIP-392).
     pub(crate) preferred_replica: Option<BrokerId>,
     pub(crate) records: Records,
 }
 
 impl FetchedPartition {
-    /// The answer of a partition that cannot be read.
+    /// The response for a partition that cannot be read.
     pub(crate) fn failed(partition: PartitionIndex, error: ErrorCode) -> Self {
         Self {
             partition,
@@ -48,16 +47,16 @@ impl FetchedPartition {
     }
 }
 
-/// The answers for the partitions of one topic.
+/// The responses for one topic's partitions.
 #[derive(Clone, Debug)]
 pub(crate) struct FetchedTopic {
-    /// As the client named it; empty from version 13 on.
+    /// The topic name from the request. Empty from version 13.
     pub(crate) name: String,
     pub(crate) id: TopicId,
     pub(crate) partitions: Vec<FetchedPartition>,
 }
 
-/// A whole answer.
+/// A complete Fetch response.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fetched {
     pub(crate) error: Option<ErrorCode>,
@@ -75,7 +74,7 @@ struct Writer {
 
 impl Writer {
     fn records(&mut self, records: Records) {
-        // Never null: librdkafka refuses a length of −1.
+        // Never write null, because librdkafka rejects a length of −1.
         if self.flexible {
             put_unsigned_varint(&mut self.tail, records.len() as u32 + 1);
         } else {
@@ -139,7 +138,7 @@ impl Writer {
     }
 }
 
-/// Encodes the answer for `version`.
+/// Encodes the response in `version`.
 pub(crate) fn encode(correlation_id: i32, version: i16, fetched: Fetched) -> Answer {
     let flexible = version >= 12;
     let mut out = Writer {

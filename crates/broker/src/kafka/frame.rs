@@ -1,4 +1,4 @@
-//! Cuts the byte stream of a connection into request frames.
+//! Splits a connection's byte stream into request frames.
 
 use std::time::Duration;
 
@@ -7,30 +7,30 @@ use tokio_util::codec::Decoder;
 
 use crate::client_memory::PAGE;
 
-/// A frame is read into memory as it arrives: a length prefix alone reserves no more than this, or than
-/// the connection's last frame had.
+/// The buffer grows as a frame arrives. A length prefix alone reserves at most this much, or the size of the
+/// connection's previous frame.
 const READ_AHEAD: usize = 64 * 1024;
 
-/// The most of a last frame's size that is reserved: a producer's next request is about as large, and is
-/// read in few pieces into memory that need not grow.
+/// The cap on a reservation based on the previous frame's size. A producer's requests are similar in size, so the next
+/// one is read in few pieces without reallocating.
 const READ_AHEAD_PROVED: usize = 2 << 20;
 
 /// The smallest request: API key, version and correlation id.
 const SMALLEST: usize = 8;
 
-/// Which frames are taken.
+/// The accepted range of frame sizes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
-    /// In bytes.
+    /// The minimum size in bytes.
     smallest: usize,
-    /// In bytes.
+    /// The maximum size in bytes.
     largest: usize,
-    /// The setting that says so.
+    /// The configuration key that sets the maximum.
     setting: &'static str,
 }
 
 impl Bounds {
-    /// Requests of clients that may send them.
+    /// The bounds for normal requests.
     pub(crate) const fn requests(largest: usize) -> Self {
         Self {
             smallest: SMALLEST,
@@ -39,7 +39,7 @@ impl Bounds {
         }
     }
 
-    /// Requests of clients that are logging in.
+    /// The bounds for requests during authentication.
     pub(crate) const fn logins(largest: usize) -> Self {
         Self {
             setting: "sasl.server.max.receive.size",
@@ -47,7 +47,7 @@ impl Bounds {
         }
     }
 
-    /// Messages of a SASL mechanism that are no requests.
+    /// The bounds for raw SASL tokens, which have no request header.
     pub(crate) const fn tokens(largest: usize) -> Self {
         Self {
             smallest: 0,
@@ -56,18 +56,18 @@ impl Bounds {
     }
 }
 
-/// Why a connection's bytes cannot be cut into frames. The connection is closed.
+/// A framing error, which closes the connection.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameError {
     /// The length prefix is negative, too small for a header, or above what the client may send.
     #[error("request length {length} is not between {} and {}={}", .bounds.smallest, .bounds.setting, .bounds.largest)]
     Length {
-        /// As the client sent it.
+        /// The length that the client sent.
         length: i32,
-        /// What holds for the connection.
+        /// The connection's current bounds.
         bounds: Bounds,
     },
-    /// The client has sent a part of a large request, and no more of it.
+    /// The client stopped sending in the middle of a large request.
     #[error("the rest of a large request did not come within {0:?}")]
     Stalled(Duration),
     /// The connection broke.
@@ -75,27 +75,27 @@ pub(crate) enum FrameError {
     Io(#[from] std::io::Error),
 }
 
-/// What the bytes so far amount to.
+/// An item produced by the decoder.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Cut {
-    /// A frame of so many bytes begins, which are enough to count. Each is told once.
+    /// The start of a frame of this size, which is large enough to need a memory reservation. Reported once per frame.
     PartialFrame(usize),
-    /// A frame, without its length.
+    /// A complete frame, without its length prefix.
     Whole(Bytes),
 }
 
-/// Frames of a four-byte length followed by that many bytes.
+/// Decodes frames that consist of a four-byte length and that many bytes.
 #[derive(Debug)]
 pub(crate) struct FrameDecoder {
     bounds: Bounds,
-    /// Whether the frame that comes was told.
+    /// Whether `PartialFrame` was already reported for the current frame.
     told: bool,
-    /// Reserved without looking at what has arrived.
+    /// The bytes that may be reserved before they arrive.
     read_ahead: usize,
 }
 
 impl FrameDecoder {
-    /// Refuses frames above `limit` bytes.
+    /// Creates a decoder that rejects frames above `limit` bytes.
     pub(crate) fn new(limit: usize) -> Self {
         Self {
             bounds: Bounds::requests(limit),
@@ -104,7 +104,7 @@ impl FrameDecoder {
         }
     }
 
-    /// Goes by these bounds from the next frame on.
+    /// Applies these bounds from the next frame on.
     pub(crate) fn expect(&mut self, bounds: Bounds) {
         self.bounds = bounds;
     }
@@ -129,7 +129,7 @@ impl Decoder for FrameDecoder {
         }
         let missing = (size + 4).saturating_sub(buffer.len());
         if missing > 0 {
-            // At least doubling keeps the cost of growing linear in what really arrived.
+            // Doubling keeps the reallocation cost linear in the bytes actually received.
             buffer.reserve(missing.min(buffer.len().max(self.read_ahead)));
             return Ok(None);
         }
@@ -137,8 +137,8 @@ impl Decoder for FrameDecoder {
         buffer.advance(4);
         let frame = buffer.split_to(size).freeze();
         self.read_ahead = size.clamp(READ_AHEAD, READ_AHEAD_PROVED);
-        // What follows a large frame moves out of the memory that they share, or a connection that once
-        // sent much would keep it for as long as it is open. At most a quarter of the frame is copied.
+        // Move the bytes after a large frame to a new buffer. Otherwise the connection would keep the large allocation
+        // for as long as it is open. At most a quarter of the frame's size is copied.
         if size > READ_AHEAD && buffer.len() < size / 4 {
             *buffer = BytesMut::from(&buffer[..]);
         }
@@ -158,7 +158,7 @@ mod tests {
         Cut::Whole(Bytes::from_static(bytes))
     }
 
-    /// Decodes a frame that is large enough to be told first.
+    /// Decodes a frame that is large enough to be announced by `PartialFrame`.
     fn decode_large(decoder: &mut FrameDecoder, buffer: &mut BytesMut) -> Option<Bytes> {
         let coming = decoder.decode(buffer).expect("a length");
         assert!(matches!(coming, Some(Cut::PartialFrame(_))), "{coming:?}");

@@ -1,4 +1,4 @@
-//! The requests of a connection, one at a time; a large one is read once there is memory for it.
+//! Reads a connection's requests one at a time. A large request is read only after memory is reserved for it.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -14,35 +14,36 @@ use super::frame::{Bounds, Cut, FrameDecoder, FrameError};
 use crate::client_memory::{ClientMemory, Held};
 use crate::listener::stall::Stall;
 
-/// What a connection begins to read into.
+/// The initial capacity of the read buffer.
 const CAPACITY: usize = 16 * 1024;
-/// The pieces of a frame that is larger than producers' usual ones are read in turns: they go into new memory, which is slow.
+/// Frames above this size, which exceeds a usual Produce request, are read piece by piece through the bulk queue. They
+/// fill newly allocated memory, which is slow.
 const BULK_FRAME: usize = 2 << 20;
 
-/// Frames as they come from a client, which may neither take more memory than there is nor keep it for long.
+/// A client's stream of frames. It enforces the memory budget and times out a client that stalls while holding memory.
 pub(crate) struct Frames<R> {
     cut: FramedRead<R, FrameDecoder>,
     memory: ClientMemory,
     bulk: BulkQueue,
-    /// The size of the frame that is on its way, if that is large.
+    /// The size of the incoming frame, if it is large.
     size: usize,
-    /// The turn to read its next piece.
+    /// The pending bulk queue turn for reading the next piece.
     piece: Option<BoxFuture<'static, ()>>,
-    /// A large frame waits for its turn; nothing is read meanwhile.
+    /// The pending memory reservation for a large frame. Nothing is read until it is granted.
     turn: Option<BoxFuture<'static, Held>>,
     coming: Option<PartialFrame>,
 }
 
-/// A request as it was sent.
+/// An undecoded request.
 #[derive(Debug)]
 pub(crate) struct Frame {
-    /// Without its length.
+    /// The frame without its length prefix.
     pub(crate) bytes: Bytes,
-    /// To be dropped with whatever is made of the request.
+    /// The memory reservation, which must live as long as any data derived from the request.
     pub(crate) held: Held,
 }
 
-/// A large frame that has its memory, and is on its way.
+/// A large frame that has its memory reservation and is still arriving.
 struct PartialFrame {
     held: Held,
     arrived: usize,
@@ -50,7 +51,7 @@ struct PartialFrame {
 }
 
 impl<R: AsyncRead> Frames<R> {
-    /// Refuses frames above `largest` bytes.
+    /// Creates a stream that rejects frames above `largest` bytes.
     pub(crate) fn new(read: R, largest: usize, memory: ClientMemory, bulk: BulkQueue) -> Self {
         Self {
             cut: FramedRead::with_capacity(read, FrameDecoder::new(largest), CAPACITY),
@@ -63,12 +64,12 @@ impl<R: AsyncRead> Frames<R> {
         }
     }
 
-    /// The connection, to write to.
+    /// The underlying connection, for writing.
     pub(crate) fn stream(&mut self) -> &mut R {
         self.cut.get_mut()
     }
 
-    /// Goes by these bounds from the next frame on.
+    /// Applies these bounds from the next frame on.
     pub(crate) fn expect(&mut self, bounds: Bounds) {
         self.cut.decoder_mut().expect(bounds);
     }
@@ -84,7 +85,7 @@ impl<R: AsyncRead> Frames<R> {
         Poll::Ready(())
     }
 
-    /// Ready once the client has kept the rest of a large frame to itself for too long.
+    /// Ready with an error once the client has stalled in a large frame for too long.
     fn poll_stall(&mut self, cx: &mut Context<'_>) -> Poll<FrameError> {
         let Some(coming) = &mut self.coming else {
             return Poll::Pending;

@@ -1,4 +1,4 @@
-//! What the handlers of group requests share.
+//! Helpers shared by the group request handlers.
 
 use coordinator::group::{GroupReply, GroupRequest};
 use futures::StreamExt;
@@ -6,20 +6,21 @@ use futures::StreamExt;
 use super::Request;
 use crate::service;
 
-/// Groups of one request that are asked about at a time.
+/// The maximum number of concurrent coordinator calls for one request.
 const AT_ONCE: usize = 32;
 
-/// Answers for many groups, in their order. Few at a time: one client must not fill a shard's queue.
+/// Runs calls for many groups and returns the results in order. Concurrency is limited, so that one client cannot fill
+/// a shard's queue.
 pub(super) async fn each<T>(calls: impl Iterator<Item = impl Future<Output = T>>) -> Vec<T> {
     futures::stream::iter(calls).buffered(AT_ONCE).collect().await
 }
 
-/// Has the group's coordinator answer.
+/// Sends a request to the local group coordinator.
 pub(super) async fn ask(request: &Request, asked: GroupRequest) -> GroupReply {
     request.service.ask_group(request.version, asked).await
 }
 
-/// The code for an answer that belongs to another request.
+/// The error code for a coordinator reply of the wrong type.
 pub(super) fn mismatch(reply: &GroupReply) -> i16 {
     service::mismatch(reply).code()
 }

@@ -4,21 +4,21 @@
 use kafka_protocol::messages::ApiKey;
 use protocol::ErrorCode;
 
-/// The error as clients of this version know it, converted as Kafka does.
+/// Converts an error to one that clients of this version know, as Kafka does.
 pub(crate) fn for_version(key: ApiKey, version: i16, error: ErrorCode) -> ErrorCode {
     match (key, version, error) {
-        // KIP-112: asking for metadata leads to another leader, as it does where the disk is known to have failed.
+        // KIP-112: both codes make the client refresh its metadata and find the new leader.
         (ApiKey::Produce, ..=3, ErrorCode::KafkaStorageError)
         | (ApiKey::Fetch, ..=5, ErrorCode::KafkaStorageError) => ErrorCode::NotLeaderOrFollower,
         // KIP-207.
         (ApiKey::ListOffsets, ..=4, ErrorCode::OffsetNotAvailable)
         | (ApiKey::Metadata, ..=5, ErrorCode::ListenerNotFound) => ErrorCode::LeaderNotAvailable,
         (ApiKey::DeleteTopics, ..=2, ErrorCode::TopicDeletionDisabled) => ErrorCode::InvalidRequest,
-        // KIP-890: clients of these versions would take the codes for fatal ones.
+        // KIP-890: clients of these versions would treat the new codes as fatal.
         (ApiKey::Produce, ..=10, ErrorCode::TransactionAbortable) => ErrorCode::InvalidTxnState,
         (ApiKey::Produce, ..=11, ErrorCode::ConcurrentTransactions) => ErrorCode::NotEnoughReplicas,
         (ApiKey::TxnOffsetCommit, ..=3, ErrorCode::TransactionAbortable) => ErrorCode::InvalidTxnState,
-        // They come again as for a coordinator that has moved.
+        // These clients retry as if the coordinator had moved.
         (ApiKey::TxnOffsetCommit, ..=4, ErrorCode::ConcurrentTransactions)
         | (ApiKey::TxnOffsetCommit, ..=1, ErrorCode::CoordinatorLoadInProgress) => {
             ErrorCode::CoordinatorNotAvailable

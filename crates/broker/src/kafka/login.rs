@@ -37,19 +37,19 @@ const REFUSED: &str = "Authentication failed: the credentials are not valid.";
 /// Why authentication did not complete.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NotLoggedIn {
-    /// It left.
+    /// The client disconnected.
     #[error("the client left before it had logged in")]
     Left,
-    /// It did not prove who it is.
+    /// The client failed to authenticate.
     #[error("login refused: {0}")]
     Refused(#[from] Reason),
-    /// It took too long.
+    /// The exchange timed out.
     #[error("the client had not logged in after {0:?}")]
     Late(Duration),
-    /// Its bytes make no request.
+    /// The client sent an invalid frame.
     #[error(transparent)]
     Frame(#[from] super::frame::FrameError),
-    /// Its request cannot be read.
+    /// The client sent an invalid request.
     #[error(transparent)]
     Request(#[from] Refused),
     /// The connection broke.
@@ -62,19 +62,19 @@ pub(super) enum NotLoggedIn {
 pub(super) struct SaslAuthenticator {
     login: Login,
     verifier: Arc<Verifier>,
-    /// The client's.
+    /// The client's address.
     address: IpAddr,
     /// The request size limit after authentication.
     request_max_bytes: usize,
     idle: Duration,
 }
 
-/// What a client that is logging in has sent.
+/// A message received during authentication.
 #[derive(Debug)]
 enum LoginMessage {
     /// ApiVersions, in a version that is served.
     Versions(Checked),
-    /// ApiVersions, in one that is not.
+    /// ApiVersions, in an unsupported version.
     UnknownVersions { correlation_id: i32 },
     /// SaslHandshake.
     Handshake { reply: ReplyTo, mechanism: StrBytes },

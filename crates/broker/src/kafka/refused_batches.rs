@@ -29,12 +29,12 @@ const KEPT_FOR: Duration = Duration::from_secs(30);
 /// log's result is returned unchanged.
 const MOST: usize = 4096;
 
-/// A sequence number of one producer epoch in one partition, hashed, since topics' names may be long. A collision costs
-/// a retry.
+/// A sequence number of one producer epoch in one partition. It is hashed because topic names can be long. A collision
+/// only causes a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Position(u64);
 
-/// Where a batch of an idempotent producer begins, and where the next one does.
+/// The first sequence of an idempotent producer's batch, and that of its next batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sequences {
     first: Position,
@@ -42,7 +42,7 @@ pub(crate) struct Sequences {
 }
 
 impl Sequences {
-    /// `None` where the producer is not idempotent, or the bytes are no batch.
+    /// Reads a batch's sequences. Returns `None` if the producer is not idempotent or the header is invalid.
     pub(crate) fn of(topic: &TopicRef, partition: PartitionIndex, batch: &[u8]) -> Option<Self> {
         let header = BatchHeader::parse_header(batch).ok()?;
         let mut producer = DefaultHasher::new();
@@ -70,7 +70,7 @@ pub(crate) struct RefusedBatches {
 }
 
 impl RefusedBatches {
-    /// A batch has arrived. It must not be appended where this returns an error.
+    /// Checks an arriving batch. If this returns an error, the batch must not be appended.
     pub(crate) fn arrive(&mut self, batch: Sequences, now: Instant) -> Option<ErrorCode> {
         if now > self.last_refusal? + KEPT_FOR {
             *self = Self::default();
@@ -86,7 +86,7 @@ impl RefusedBatches {
         match error {
             // The batch was queued before its predecessor's rejection was known.
             ErrorCode::OutOfOrderSequenceNumber => return self.pass_on(batch, now).unwrap_or(error),
-            // Retriable by the protocol, but librdkafka gives such a batch up.
+            // This error is retriable in the protocol, but librdkafka does not retry it.
             ErrorCode::CorruptMessage => {}
             _ if error.is_retriable() => self.keep(batch, error, now),
             _ => {}

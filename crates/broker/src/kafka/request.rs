@@ -24,7 +24,7 @@ pub(crate) struct Request {
     pub(crate) version: i16,
     /// Echoed in the response.
     pub(crate) correlation_id: i32,
-    /// How its connection sends records.
+    /// How the connection sends records.
     pub(crate) transfer: Transfer,
     /// The connection's batches that failed with a retriable error.
     pub(crate) refused_batches: Arc<Mutex<RefusedBatches>>,
@@ -34,7 +34,7 @@ pub(crate) struct Request {
 /// without another copy.
 #[derive(Debug, Default)]
 pub(crate) struct Answer {
-    /// Pieces, in order.
+    /// The in-memory chunks, in order.
     pub(crate) chunks: Vec<Bytes>,
     /// Records that are still in their files, in order, each with the index of the chunk that it goes before.
     pub(crate) files: Vec<(usize, FileRange)>,
@@ -43,7 +43,7 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// In bytes.
+    /// The total size in bytes.
     pub(crate) fn size(&self) -> usize {
         let in_files = self.files.iter().map(|(_, range)| range.remaining());
         self.chunks.iter().map(Bytes::len).chain(in_files).sum()
@@ -54,7 +54,7 @@ impl Answer {
 #[derive(Debug, thiserror::Error)]
 #[error("answer cannot be encoded in version {version}: {reason}")]
 pub(crate) struct EncodeError {
-    /// The version that was asked for.
+    /// The request's version.
     pub(crate) version: i16,
     /// The codec's error message.
     pub(crate) reason: String,
@@ -72,7 +72,7 @@ impl Request {
     }
 }
 
-/// Frames `message`: length, correlation id, the header's (empty) tagged fields where it has them, body.
+/// Frames `message` as length, correlation id, empty tagged fields (in flexible header versions) and body.
 pub(crate) fn encode<M: Encodable>(
     correlation_id: i32,
     version: i16,

@@ -13,7 +13,7 @@ use super::request::{Answer, EncodeError, encode};
 /// Length and correlation id, which come before the body.
 const HEADER: usize = 8;
 
-/// The request that is answered.
+/// The request that a response belongs to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ThrottledRequest {
     pub(super) api: ApiKey,
@@ -21,7 +21,7 @@ pub(super) struct ThrottledRequest {
     pub(super) correlation_id: i32,
 }
 
-/// Writes into an answer how long its client waits. One that is held back gives way to an empty one.
+/// Writes the throttle time into a response. A withheld Fetch response is replaced by an empty one.
 pub(super) fn tell(answered: ThrottledRequest, answer: Answer, given: Given) -> Result<Answer, EncodeError> {
     let answer = match given {
         Given::Now(wait) if wait.is_zero() => return Ok(answer),
@@ -48,13 +48,13 @@ pub(super) fn tell(answered: ThrottledRequest, answer: Answer, given: Given) -> 
     Ok(answer)
 }
 
-/// Rounded up: a client that came back too early would wait once more.
+/// Converts to milliseconds, rounding up so that the client does not return early and get throttled again.
 fn milliseconds(wait: Duration) -> i32 {
     let up = wait.as_nanos().div_ceil(1_000_000);
     i32::try_from(up).unwrap_or(i32::MAX)
 }
 
-/// Here the time comes after everything else.
+/// Re-encodes a Produce response, in which the throttle time is the last field.
 fn tell_producer(answered: ThrottledRequest, answer: Answer, wait_ms: i32) -> Result<Answer, EncodeError> {
     let ThrottledRequest {
         version,
@@ -72,8 +72,8 @@ fn tell_producer(answered: ThrottledRequest, answer: Answer, wait_ms: i32) -> Re
     encode(correlation_id, version, header_version, &response)
 }
 
-/// Where `throttle_time_ms` is in an answer; `None` where it has none, or at no fixed place: there the client finds out by
-/// waiting.
+/// The byte position of `throttle_time_ms` in a response. `None` if the field is absent or has no fixed position; the
+/// client is then throttled without being told.
 fn place(api: ApiKey, version: i16) -> Option<usize> {
     let (since, at) = match api {
         ApiKey::Produce
@@ -94,7 +94,7 @@ fn place(api: ApiKey, version: i16) -> Option<usize> {
             (2, 0)
         }
         ApiKey::Metadata | ApiKey::OffsetCommit | ApiKey::OffsetFetch => (3, 0),
-        // Behind the error code.
+        // The field follows the error code.
         ApiKey::OffsetDelete => (0, 2),
         _ => (0, 0),
     };

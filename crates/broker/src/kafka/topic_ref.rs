@@ -1,4 +1,4 @@
-//! A topic as a request names it: by name up to some version of its API, by id from then on.
+//! Topic references in requests. Older API versions use names, and newer ones use ids.
 
 use kafka_protocol::messages::TopicName as WireTopicName;
 use protocol::TopicId;
@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 pub(crate) use crate::service::TopicRef;
 
-/// The reference that a request of either kind carries.
+/// The topic reference from a request's id or name field.
 pub(crate) fn by_version(by_id: bool, name: &WireTopicName, id: Uuid) -> TopicRef {
     if by_id {
         TopicRef::Id(TopicId(id))
@@ -16,7 +16,7 @@ pub(crate) fn by_version(by_id: bool, name: &WireTopicName, id: Uuid) -> TopicRe
 }
 
 impl TopicRef {
-    /// The id for the answer: zero where the client named the topic by name.
+    /// The topic id for the response. Zero if the client used a name.
     pub(crate) fn wire_id(&self) -> Uuid {
         match self {
             Self::Name(_) => Uuid::nil(),

@@ -1,4 +1,4 @@
-//! Why a produced batch is refused, and what Kafka calls it.
+//! The reasons for rejecting a produced batch, and their Kafka error codes.
 
 use std::fmt;
 
@@ -8,8 +8,7 @@ use protocol::{
     records::Malformed,
 };
 
-/// Faults of single records that one refusal names at most. Producers fail the records that are
-/// not named along with the batch.
+/// The maximum number of record errors in one rejection. Producers fail the remaining records along with the batch.
 pub(super) const MAX_FAULTS: usize = 1000;
 
 /// Why the records that a client sent for one partition cannot be appended.
@@ -21,13 +20,13 @@ pub enum RecordError {
     /// More than one batch.
     #[error("a produce request must have exactly one record batch per partition")]
     SeveralBatches,
-    /// The batch's header or checksum is wrong, or bytes of it are missing.
+    /// The batch is truncated, or its header or checksum is invalid.
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// The batch is larger than the topic's `max.message.bytes`, as sent or after recompression.
     #[error("the batch takes {} bytes, the topic's max.message.bytes is {limit}", AtLeast(*size, *limit))]
     TooLarge {
-        /// Its size; 0 where recompression was given up at the limit.
+        /// The batch size, or 0 if recompression stopped at the limit.
         size: usize,
         /// The limit.
         limit: usize,
@@ -35,16 +34,16 @@ pub enum RecordError {
     /// The batch decompresses to more than its [bounds](protocol::records::OpenBounds) allow.
     #[error("the batch decompresses to more than {limit} bytes")]
     OpensTooLarge {
-        /// Bytes that were allowed.
+        /// The limit in bytes.
         limit: u64,
     },
-    /// Zstandard in a produce version that does not have it (KIP-110).
+    /// Zstandard in a Produce version that does not support it (KIP-110).
     #[error("{0:?} compression needs a newer version of the produce request")]
     Unsupported(Compression),
-    /// The base offset, which a producer leaves at 0.
+    /// The base offset is not 0.
     #[error("the base offset of a produced batch should be 0, it is {0}")]
     BaseOffset(i64),
-    /// Count and offsets contradict each other.
+    /// The record count does not match the last offset delta.
     #[error("the batch declares {count} records and a last offset delta of {last_offset_delta}")]
     Count {
         /// Declared count.
@@ -52,25 +51,25 @@ pub enum RecordError {
         /// Last offset delta.
         last_offset_delta: i32,
     },
-    /// Control batches are the broker's own.
+    /// A control batch, which only brokers may write.
     #[error("clients are not allowed to write control records")]
     Control,
     /// A transactional batch in a request without a transactional id.
     #[error("the batch is transactional, and the request has no transactional id")]
     Transactional,
-    /// A transaction needs somebody whose it is.
+    /// A transactional batch without a producer id.
     #[error("the batch is transactional and has no producer id")]
     NoProducer,
     /// A producer id without a sequence number.
     #[error("invalid sequence number {0} in a batch with a producer id")]
     Sequence(i32),
-    /// A producer claims the broker's clock.
+    /// The producer set the timestamp type to `LogAppendTime`.
     #[error("producers must not set the timestamp type to LogAppendTime")]
     TimestampType,
-    /// A timestamp of the header is out of range, where only the header is looked at.
+    /// A header timestamp is out of range, when only the header is validated.
     #[error("the batch's timestamp {0} is out of range")]
     HeaderTimestamp(i64),
-    /// What is inside the batch are not the records that it declares.
+    /// The batch's contents do not decode to the records that it declares.
     #[error("record {index} of the batch: {what}")]
     Malformed {
         /// Index of the record in the batch.
@@ -78,7 +77,7 @@ pub enum RecordError {
         /// What is wrong with it.
         what: Malformed,
     },
-    /// Whole records that are refused one by one; the others are refused with them.
+    /// Some well-formed records are invalid, which rejects the whole batch.
     #[error("one or more records have been rejected: {}", First(faults))]
     Records {
         /// The first thousand faults.
@@ -86,7 +85,7 @@ pub enum RecordError {
     },
 }
 
-/// What is wrong with one record of an otherwise sound batch.
+/// An invalid record in an otherwise valid batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordFault {
     /// Index of the record in the batch (`batch_index` of a produce response).
@@ -95,7 +94,7 @@ pub struct RecordFault {
     pub kind: RecordFaultKind,
 }
 
-/// What can be wrong with a single record.
+/// The reason why a record is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordFaultKind {
     /// No key, on a compacted topic.
@@ -104,17 +103,17 @@ pub enum RecordFaultKind {
     /// Outside `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms`.
     #[error("timestamp {timestamp} is out of range, it should be within {earliest} and {latest}")]
     Timestamp {
-        /// The record's timestamp in milliseconds since 1970.
+        /// The record's timestamp in milliseconds since the Unix epoch.
         timestamp: i64,
-        /// The earliest that is accepted.
+        /// The earliest accepted timestamp.
         earliest: i64,
-        /// The latest that is accepted.
+        /// The latest accepted timestamp.
         latest: i64,
     },
 }
 
 impl RecordError {
-    /// The code that Kafka answers.
+    /// The error code that Kafka returns for this error.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::Batch(BatchError::Truncated { .. } | BatchError::Length(_) | BatchError::Crc { .. }) => {
@@ -146,8 +145,8 @@ impl RecordError {
         }
     }
 
-    /// The faults of single records, for the `record_errors` of a produce response (KIP-467);
-    /// empty where the batch as a whole is at fault.
+    /// The per-record errors for the `record_errors` of a Produce response (KIP-467). Empty if the error concerns the
+    /// whole batch.
     pub fn record_faults(&self) -> &[RecordFault] {
         match self {
             Self::Records { faults } => faults,
@@ -156,7 +155,7 @@ impl RecordError {
     }
 }
 
-/// A size, or "more than" the limit where it was not worked out.
+/// Displays a size, or "more than" the limit if the size is unknown.
 struct AtLeast(usize, usize);
 
 impl fmt::Display for AtLeast {

@@ -1,12 +1,10 @@
-//! What happens to record batches between a client's produce request and the log.
+//! Validates produced record batches before they are appended to the log.
 //!
-//! [`validate`] judges a partition's records as Kafka's `LogValidator` and `UnifiedLog` do, opens
-//! compressed batches within [bounds](protocol::records::OpenBounds), and compresses anew where the
-//! topic's `compression.type` asks for it. How records are walked and codecs opened is
-//! [`protocol::records`].
+//! [`validate`] checks a partition's records as Kafka's `LogValidator` and `UnifiedLog` do. It decompresses batches
+//! within [bounds](protocol::records::OpenBounds), and recompresses them if the topic's `compression.type` requires it.
+//! Record decoding and the codecs are in [`protocol::records`].
 //!
-//! All of this is CPU work on memory. [`Validator`] keeps what takes longer than a moment off the async
-//! workers.
+//! This is all in-memory CPU work. [`Validator`] moves expensive cases off the async workers.
 
 mod error;
 mod rules;

@@ -1,6 +1,6 @@
 //! DescribeAcls, CreateAcls and DeleteAcls (keys 29 to 31), versions 1–3. Changes are forwarded to the active
-//! controller. Without an authorizer the answers say so: tools that synchronise access control then know that there is
-//! nothing to synchronise.
+//! controller. Without an authorizer they return `SECURITY_DISABLED`, which tells ACL synchronization tools that there
+//! is nothing to do.
 
 use kafka_protocol::{
     messages::{
@@ -37,7 +37,7 @@ pub(crate) const DELETE: Api = Api::new(ApiKey::DeleteAcls, 1, 3, |request, body
     run(request, body, delete)
 });
 
-/// In a filter: whichever there is.
+/// The filter value that matches anything.
 const ANY: i8 = 1;
 
 async fn describe(request: Request, message: DescribeAclsRequest) -> DescribeAclsResponse {
@@ -49,7 +49,7 @@ async fn describe(request: Request, message: DescribeAclsRequest) -> DescribeAcl
         .with_host_filter(message.host_filter)
         .with_operation(message.operation)
         .with_permission_type(message.permission_type);
-    // Who may not see ACLs learns nothing, not even what is wrong with the filter.
+    // Authorize first, so that an unauthorized caller does not even see filter errors.
     let found = request.service.acls().map_err(|error| admin::failure(&error));
     let found = found.and_then(|acls| {
         let filter = filter_from_wire(&filter_to_wire(filter));
@@ -76,7 +76,7 @@ fn pattern(acl: &AclBinding) -> (i8, i8, &str) {
     )
 }
 
-/// ACLs that have their resource in common.
+/// Builds the entry for ACLs that share one resource.
 fn resource(acls: &[AclBinding]) -> DescribeAclsResource {
     let (resource_type, pattern_type, name) = pattern(&acls[0]);
     let acls = acls.iter().map(|acl| {
@@ -113,7 +113,7 @@ fn created(error: KafkaError) -> AclCreationResult {
     let result = AclCreationResult::default().with_error_code(code);
     match text {
         Some(text) => result.with_error_message(Some(text)),
-        // It is empty then, not absent, as in Kafka.
+        // As in Kafka, the message is empty rather than null.
         None => result,
     }
 }
@@ -157,7 +157,7 @@ fn deleted(result: DeletedAcls) -> DeleteAclsFilterResult {
         .with_matching_acls(acls.collect())
 }
 
-/// A word's number; 0 is Kafka's "unknown".
+/// Narrows an enum code. An out-of-range code becomes 0, Kafka's `UNKNOWN`.
 fn number(code: i32) -> i8 {
     i8::try_from(code).unwrap_or(0)
 }

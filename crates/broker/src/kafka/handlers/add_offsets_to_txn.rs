@@ -1,7 +1,7 @@
-//! AddOffsetsToTxn (key 25), versions 0–4: a group becomes part of a producer's transaction, before offsets are committed
-//! for it there.
+//! AddOffsetsToTxn (key 25), versions 0–4: adds a group to a producer's transaction, before the producer commits
+//! offsets for it.
 //!
-//! Producers of the second protocol (KIP-890) do not ask for it: the group is added with the offsets.
+//! Producers that use transaction protocol V2 (KIP-890) do not send it. Their offset commit adds the group.
 
 use coordinator::transaction::Producer;
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, ApiKey};

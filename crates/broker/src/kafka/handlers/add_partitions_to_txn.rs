@@ -1,7 +1,7 @@
-//! AddPartitionsToTxn (key 24), versions 0–3: partitions become part of a producer's transaction.
+//! AddPartitionsToTxn (key 24), versions 0–3: adds partitions to a producer's transaction.
 //!
-//! Later versions are spoken between Kafka's brokers. Producers of the second protocol (KIP-890) do not ask for it: their
-//! partitions are added with the first batch.
+//! Later versions are used only between Kafka's brokers. Producers that use transaction protocol V2 (KIP-890) do not
+//! send it. Their first batch adds the partition.
 
 use coordinator::transaction::{Partitions, Producer};
 use kafka_protocol::messages::{
@@ -31,7 +31,7 @@ async fn handle(request: Request, message: AddPartitionsToTxnRequest) -> AddPart
     let find = |topic: &TopicName, partition| allowed.and_then(|_| find(&view, topic, partition));
     let found: Result<Partitions, ErrorCode> =
         all().map(|(topic, partition)| find(topic, partition)).collect();
-    // One that is not there fails the others too.
+    // One unknown or unauthorized partition fails all the others.
     let added = match found {
         Ok(partitions) => {
             let producer = Producer {
@@ -64,7 +64,7 @@ async fn handle(request: Request, message: AddPartitionsToTxnRequest) -> AddPart
     AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(results.collect())
 }
 
-/// The partition as transactions know it, where it exists and the producer may write to it.
+/// Resolves a partition, if it exists and the producer may write to it.
 fn find(
     view: &View,
     topic: &TopicName,

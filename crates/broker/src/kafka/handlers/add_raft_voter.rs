@@ -1,5 +1,5 @@
-//! AddRaftVoter (key 80), version 0: adds a controller to the quorum (KIP-853), and answers once it votes. Forwarded to the
-//! active controller.
+//! AddRaftVoter (key 80), version 0: adds a controller to the quorum (KIP-853), and responds once it is a voter.
+//! Forwarded to the active controller.
 
 use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, ApiKey};
 use protocol::{DirectoryId, ErrorCode, grpc::v1::AddVoterRequest};

@@ -33,7 +33,7 @@ async fn handle(request: Request, message: AlterClientQuotasRequest) -> AlterCli
         validate_only: message.validate_only,
         timeout_ms,
     };
-    // The controller's answers are for what could be read, in order.
+    // The controller returns results only for the entries that parsed, in order.
     let results: Vec<_> = match request.service.alter_client_quotas(alter, deadline).await {
         Ok(answers) => {
             let mut answers = answers.into_iter();
@@ -60,7 +60,7 @@ async fn handle(request: Request, message: AlterClientQuotasRequest) -> AlterCli
     AlterClientQuotasResponse::default().with_entries(entries.collect())
 }
 
-/// The error is a sentence.
+/// Converts an entry, or returns an error message.
 fn to_wire(entry: EntryData) -> Result<AlterClientQuota, String> {
     let values = entry.ops.into_iter().map(|op| AlterQuotaValue {
         key: op.key.to_string(),
@@ -72,7 +72,8 @@ fn to_wire(entry: EntryData) -> Result<AlterClientQuota, String> {
     })
 }
 
-/// A part without a name is the default: on our own wire that is an empty name, which Kafka refuses.
+/// Converts an entity. A null name means the default, which the internal protocol encodes as an empty name. Empty names
+/// are rejected, as in Kafka.
 fn entity(parts: Vec<EntityData>) -> Result<QuotaEntity, String> {
     let mut entity = QuotaEntity::default();
     for part in parts {

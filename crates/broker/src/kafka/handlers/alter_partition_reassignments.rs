@@ -16,7 +16,7 @@ pub(crate) const API: Api = Api::new(ApiKey::AlterPartitionReassignments, 0, 1, 
     run(request, body, handle)
 });
 
-/// Version 0 cannot say it, and means that the number of replicas may change.
+/// The first version with `allow_replication_factor_change`. Version 0 always allows the change.
 const SAYS_WHETHER_FACTORS_MAY_CHANGE: i16 = 1;
 
 async fn handle(
@@ -66,7 +66,7 @@ async fn handle(
     response.with_responses(topics.collect())
 }
 
-/// What became of a topic's partitions: the next results, one for each.
+/// Builds one topic's response, taking one of `results` per partition.
 fn answer(
     name: TopicName,
     partitions: &[i32],

@@ -1,6 +1,7 @@
-//! AlterReplicaLogDirs (key 34), versions 1–2: moves replicas of the broker that is asked to others of its
-//! log directories. The answer comes when the moves have begun; DescribeLogDirs shows how far they are. For a
-//! replica that is not here the wish is remembered and the answer is `REPLICA_NOT_AVAILABLE`, as in Kafka.
+//! AlterReplicaLogDirs (key 34), versions 1–2: moves this broker's replicas between its log directories.
+//!
+//! The response is sent once the moves have started. DescribeLogDirs shows their progress. As in Kafka, for a replica
+//! that is not on this broker the directory is remembered and the result is `REPLICA_NOT_AVAILABLE`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,12 +23,12 @@ pub(crate) const API: Api = Api::new(ApiKey::AlterReplicaLogDirs, 1, 2, |request
     run(request, body, handle)
 });
 
-/// How long moves that are called back are waited for, in all. The request says nothing of it; clients wait
-/// for 30 seconds by default (`request.timeout.ms`).
+/// The total time to wait for cancelled moves. The request has no timeout field, and clients wait 30 seconds by default
+/// (`request.timeout.ms`).
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 async fn handle(request: Request, message: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
-    // Where a partition is named more than once the last directory is meant, as in Kafka.
+    // As in Kafka, the last directory wins if a partition is listed more than once.
     let mut wishes: BTreeMap<(String, i32), String> = BTreeMap::new();
     for directory in message.dirs {
         for topic in directory.topics {
@@ -44,7 +45,7 @@ async fn handle(request: Request, message: AlterReplicaLogDirsRequest) -> AlterR
                 let (partition, path) = (PartitionIndex(partition), Path::new(&path));
                 request.service.move_replica(&name, partition, path, until).await
             }
-            // No partition has such a name, so nothing is worth remembering.
+            // An invalid name can never belong to a partition, so no preference is stored.
             Err(_) => ErrorCode::UnknownTopicOrPartition,
         };
         results.entry(topic).or_default().push(

@@ -42,7 +42,7 @@ async fn handle(
     };
     let results: Vec<_> = match request.service.alter_scram_credentials(alter, deadline).await {
         Ok(altered) => altered.into_iter().chain(refused).collect(),
-        // Who may not alter them learns nothing else.
+        // A top-level error replaces all per-user errors, so an unauthorized caller learns nothing else.
         Err(error) => {
             let users = users.into_iter().chain(refused.into_iter().map(|user| user.name));
             let failed = users.map(|name| NamedError {
@@ -62,14 +62,14 @@ async fn handle(
     AlterUserScramCredentialsResponse::default().with_results(results.collect())
 }
 
-/// What a request wants, as far as it says so clearly.
+/// A request's valid changes, and the errors for the rest.
 #[derive(Debug, Default)]
 struct CredentialChanges {
     changes: Vec<ScramCredentialRecord>,
     refused: Vec<NamedError>,
 }
 
-/// Kafka changes one credential of a user at a time: who is named twice is refused, for different mechanisms too.
+/// Parses the request. As in Kafka, a user who is named twice is rejected, even for different mechanisms.
 fn wishes(message: AlterUserScramCredentialsRequest) -> CredentialChanges {
     let deletions = message.deletions.into_iter().map(|deletion| {
         let record = ScramCredentialRecord {
@@ -106,12 +106,12 @@ fn wishes(message: AlterUserScramCredentialsRequest) -> CredentialChanges {
     wishes
 }
 
-/// The record that sets a credential, and why it is not written where this broker knows.
+/// The record that sets a credential, with an error if this broker already finds it invalid.
 fn set(upsertion: ScramCredentialUpsertion) -> (ScramCredentialRecord, Option<(ErrorCode, String)>) {
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
     let (salt, salted) = (upsertion.salt, upsertion.salted_password);
     let (credential, refusal) = match ScramMechanism::from_code(upsertion.mechanism) {
-        // The controller refuses the number.
+        // The controller rejects the unknown mechanism.
         None => (ScramCredential::default(), None),
         Some(mechanism) if salted.len() != mechanism.key_len() => {
             let (name, len) = (mechanism.name(), mechanism.key_len());

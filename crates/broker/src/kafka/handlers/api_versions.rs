@@ -1,8 +1,8 @@
-//! ApiVersions (key 18), versions 0–4: what this broker serves.
+//! ApiVersions (key 18), versions 0–4: lists the APIs and versions that this broker serves.
 //!
-//! Works before anything else on a connection. A version above 4 is answered in version 0 with
-//! `UNSUPPORTED_VERSION` and the one range that tells the client which to use; the answer's header is
-//! always version 0 (KIP-511). Feature levels (KIP-584) are told from version 3 on.
+//! It works before any other request on a connection. A version above 4 gets a version 0 response with
+//! `UNSUPPORTED_VERSION` and the supported range of ApiVersions. The response header is always version 0 (KIP-511).
+//! Feature levels (KIP-584) are included from version 3.
 
 use kafka_protocol::{
     messages::{
@@ -41,7 +41,7 @@ async fn handle(request: Request, message: ApiVersionsRequest) -> ApiVersionsRes
     }
     let view = request.service.view();
     let (offset, features) = view.nodes().features();
-    // Clients of version 3 take a lowest level of 0 for an error.
+    // Version 3 clients treat a minimum level of 0 as an error.
     let told = SUPPORTED
         .iter()
         .filter(|feature| feature.min > 0 || request.version >= 4);
@@ -51,7 +51,7 @@ async fn handle(request: Request, message: ApiVersionsRequest) -> ApiVersionsRes
         .with_finalized_features(features.map(finalized).collect())
 }
 
-/// The answer to a version that is not known.
+/// The response to an unsupported request version.
 pub(crate) fn unsupported(correlation_id: i32) -> Result<Answer, EncodeError> {
     let response = ApiVersionsResponse::default()
         .with_error_code(ErrorCode::UnsupportedVersion.code())

@@ -1,5 +1,5 @@
-//! ConsumerGroupDescribe (key 69), versions 0–1: epochs, assignor and members of groups of the KIP-848
-//! protocol, with what each has and what it is to have. A group of the classic protocol is none here.
+//! ConsumerGroupDescribe (key 69), versions 0–1: describes the epochs, assignor and members of KIP-848 groups, with
+//! each member's current and target assignment. A classic group is reported as not found.
 
 use coordinator::group::{GroupReply, GroupRequest};
 use kafka_protocol::{
@@ -45,7 +45,8 @@ async fn handle(request: Request, message: ConsumerGroupDescribeRequest) -> Cons
     ConsumerGroupDescribeResponse::default().with_groups(groups)
 }
 
-/// A group that has to do with a topic that the client may not see is not described, as in Kafka.
+/// As in Kafka, returns an error instead of the group if an assignment includes a topic that the client may not
+/// describe.
 fn without_hidden(group: DescribedGroup, view: &View) -> DescribedGroup {
     let is_visible = |member: &Member| {
         let assignments = [&member.assignment, &member.target_assignment];

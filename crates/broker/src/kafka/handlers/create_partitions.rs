@@ -62,7 +62,7 @@ async fn handle(request: Request, message: CreatePartitionsRequest) -> CreatePar
     CreatePartitionsResponse::default().with_results(results)
 }
 
-/// Kafka's assignments are for the new partitions alone, in order; ours name the partition.
+/// Kafka's assignments list only the new partitions, in order. The controller's include the partition index.
 fn new_partitions(topic: CreatePartitionsTopic, first_new: i32) -> NewPartitions {
     let assignments = topic.assignments.unwrap_or_default().into_iter().zip(first_new..);
     NewPartitions {

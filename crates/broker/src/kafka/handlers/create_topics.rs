@@ -1,5 +1,5 @@
-//! CreateTopics (key 19), versions 2–7: forwarded to the active controller, answered once every live
-//! broker has applied the result (within the request's timeout).
+//! CreateTopics (key 19), versions 2–7: forwarded to the active controller. The response is sent once every live broker
+//! has applied the result, within the request's timeout.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ pub(crate) const API: Api = Api::new(ApiKey::CreateTopics, 2, 7, |request, body|
     run(request, body, handle)
 });
 
-/// DescribeConfigs' numbers for a value set for the topic itself, and for one that it only inherits.
+/// The configuration source codes for a topic override and for an inherited value.
 const SOURCE_TOPIC: i8 = 1;
 const SOURCE_DEFAULT: i8 = 5;
 

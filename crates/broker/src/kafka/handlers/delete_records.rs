@@ -1,8 +1,8 @@
-//! DeleteRecords (key 21), versions 0–2: moves the log start of partitions that this broker leads.
-//! Offset −1 stands for the high watermark. Internal topics are refused, as by Kafka.
+//! DeleteRecords (key 21), versions 0–2: advances the log start offset of partitions that this broker leads. Offset −1
+//! means the high watermark. Internal topics are rejected, as in Kafka.
 //!
-//! Answered once no live replica shows the records any more, so that no failover brings them back; where that takes
-//! longer than the request allows, with REQUEST_TIMED_OUT. The records are deleted all the same.
+//! The response is sent once every live replica has deleted the records, so that a failover cannot bring them back. If
+//! that exceeds the request's timeout, the result is REQUEST_TIMED_OUT, but the deletion still takes effect.
 
 use futures::future::join_all;
 use kafka_protocol::messages::{
@@ -18,7 +18,7 @@ pub(crate) const API: Api = Api::new(ApiKey::DeleteRecords, 0, 2, |request, body
     run(request, body, handle)
 });
 
-/// What stands for the high watermark in place of an offset.
+/// The special offset that means the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
 async fn handle(request: Request, message: DeleteRecordsRequest) -> DeleteRecordsResponse {
@@ -40,7 +40,7 @@ async fn handle(request: Request, message: DeleteRecordsRequest) -> DeleteRecord
             .with_name(topic.name)
             .with_partitions(partitions)
     });
-    // Side by side: they share the time that the request allows.
+    // Run concurrently, because all topics share the request's timeout.
     let topics = join_all(topics).await;
     DeleteRecordsResponse::default().with_topics(topics)
 }

@@ -1,4 +1,4 @@
-//! DescribeClientQuotas (key 48), versions 0–1: which quotas are set for users, clients and addresses (KIP-546).
+//! DescribeClientQuotas (key 48), versions 0–1: lists the quotas of users, clients and addresses (KIP-546).
 
 use kafka_protocol::{
     messages::{
@@ -20,13 +20,13 @@ pub(crate) const API: Api = Api::new(ApiKey::DescribeClientQuotas, 0, 1, |reques
     run(request, body, handle)
 });
 
-/// Kafka's names of an entity's parts.
+/// Kafka's quota entity types.
 pub(super) const USER: &str = "user";
 pub(super) const CLIENT_ID: &str = "client-id";
 pub(super) const IP: &str = "ip";
 
 async fn handle(request: Request, message: DescribeClientQuotasRequest) -> DescribeClientQuotasResponse {
-    // Who may not see quotas learns nothing, not even what is wrong with the filter.
+    // Authorize first, so that an unauthorized caller does not even see filter errors.
     let quotas = request.service.client_quotas();
     let quotas = quotas.map_err(|error| admin::failure(&error)).and_then(|quotas| {
         let filter = filter(message.components, message.strict);

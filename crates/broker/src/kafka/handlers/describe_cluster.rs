@@ -1,5 +1,5 @@
-//! DescribeCluster (key 60), versions 0–2: the brokers, with fenced ones on request. The controllers'
-//! endpoints (endpoint type 2) are not reachable by Kafka clients and are refused, as a Kafka broker does.
+//! DescribeCluster (key 60), versions 0–2: lists the brokers, including fenced ones on request. As on a Kafka broker, a
+//! request for controller endpoints (endpoint type 2) is rejected. Kafka clients cannot reach them.
 
 use kafka_protocol::{
     messages::{

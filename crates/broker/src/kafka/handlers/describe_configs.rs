@@ -1,8 +1,8 @@
-//! DescribeConfigs (key 32), versions 1–4: what holds for a topic, a broker or a group, and where it
-//! comes from.
+//! DescribeConfigs (key 32), versions 1–4: the effective configuration of a topic, broker or group, with each value's
+//! source.
 //!
-//! Topics, groups and the cluster-wide default are described by any broker from its image and its own static
-//! configuration; a broker's own static values are known to that broker alone, as in Kafka.
+//! Any broker describes topics, groups and the cluster-wide default from its image and its own static configuration. As
+//! in Kafka, a broker's configuration must be requested from that broker.
 
 use kafka_protocol::{
     messages::{
@@ -58,7 +58,7 @@ fn describe(
         };
         (code, error.to_string())
     })?;
-    // No keys and an empty list of keys both mean all of them.
+    // A null or empty key list means all keys.
     let keys = wanted.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
     Ok(configs
         .into_iter()

@@ -1,4 +1,5 @@
-//! DescribeGroups (key 15), versions 0–6: state, protocol and members of groups, each by itself.
+//! DescribeGroups (key 15), versions 0–6: describes the state, protocol and members of groups, with a separate result
+//! for each.
 
 use std::collections::HashSet;
 

@@ -1,6 +1,6 @@
-//! DescribeLogDirs (key 35), versions 1–4: the log directories of the broker that is asked, with the logs
-//! in each, and from version 4 on with the size of its file system. A directory that is offline has an
-//! error in place of logs. Null topics mean every log; naming partitions leaves out the others.
+//! DescribeLogDirs (key 35), versions 1–4: describes this broker's log directories and their logs, and from version 4
+//! their file system sizes. An offline directory has an error instead of logs. Null topics mean all logs; otherwise
+//! only the named partitions are listed.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -20,10 +20,10 @@ pub(crate) const API: Api = Api::new(ApiKey::DescribeLogDirs, 1, 4, |request, bo
     run(request, body, handle)
 });
 
-/// What Kafka says of a size that it does not know.
+/// Kafka's value for an unknown size.
 const UNKNOWN_BYTES: i64 = -1;
 
-/// Partitions by topic name; `None`: all.
+/// The requested topic names and partitions, or `None` for all.
 type Wanted = Option<HashSet<(String, i32)>>;
 
 async fn handle(request: Request, message: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
@@ -47,7 +47,7 @@ async fn handle(request: Request, message: DescribeLogDirsRequest) -> DescribeLo
         Err(error) if request.version >= 3 => {
             DescribeLogDirsResponse::default().with_error_code(error.code())
         }
-        // No field for an error of the whole: as Kafka answers where it refuses.
+        // Older versions have no top-level error field. Return an empty response, as Kafka does.
         Err(_) => DescribeLogDirsResponse::default(),
     }
 }

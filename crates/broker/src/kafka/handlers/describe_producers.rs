@@ -1,5 +1,5 @@
-//! DescribeProducers (key 61), version 0: what this broker, as the leader, knows of the producers of partitions.
-//! `kafka-transactions.sh` finds hanging transactions with it.
+//! DescribeProducers (key 61), version 0: describes the producer state of partitions that this broker leads.
+//! `kafka-transactions.sh` uses it to find hanging transactions.
 
 use kafka_protocol::messages::{
     ApiKey, DescribeProducersRequest, DescribeProducersResponse,
@@ -32,7 +32,7 @@ async fn handle(request: Request, message: DescribeProducersRequest) -> Describe
     DescribeProducersResponse::default().with_topics(topics.collect())
 }
 
-/// What is not known is −1.
+/// Converts one producer's state. Unknown values become −1.
 fn producer_state((id, entry): (ProducerId, ProducerEntry)) -> ProducerState {
     ProducerState::default()
         .with_producer_id(id.get().into())

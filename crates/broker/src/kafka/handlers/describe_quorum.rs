@@ -22,10 +22,10 @@ pub(crate) const API: Api = Api::new(ApiKey::DescribeQuorum, 0, 2, |request, bod
     run(request, body, handle)
 });
 
-/// The log of the controllers, as Kafka's tools name it; it has one partition.
+/// Kafka's name for the metadata log, which has one partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// The request says nothing of it; clients wait for 30 seconds by default (`request.timeout.ms`).
+/// The request has no timeout field. Clients wait 30 seconds by default (`request.timeout.ms`).
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn handle(request: Request, message: DescribeQuorumRequest) -> DescribeQuorumResponse {
@@ -103,7 +103,7 @@ fn state(version: i16, quorum: &DescribeQuorumReply, member: &QuorumMember) -> R
     }
 }
 
-/// Where a controller listens, as far as its address can be read.
+/// A controller's endpoint, or `None` if its address cannot be parsed.
 fn node(member: &QuorumMember) -> Option<Node> {
     let (host, port) = member.address.rsplit_once(':')?;
     let host = host.trim_start_matches('[').trim_end_matches(']');

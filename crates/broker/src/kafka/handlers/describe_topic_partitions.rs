@@ -1,10 +1,9 @@
-//! DescribeTopicPartitions (key 75), version 0 (KIP-966): topics and their partitions, page by page, with
-//! the replicas that may lead without loss although they have left the ISR.
+//! DescribeTopicPartitions (key 75), version 0 (KIP-966): describes topics and partitions page by page, including
+//! eligible leader replicas (ELR).
 //!
-//! Topics are described in the order of their names, and none is created by being asked for. A page ends
-//! after `max.request.partition.size.limit` partitions, or fewer where the client says so; its cursor
-//! names the partition that the next page begins with. The "last known leaders" that an election could
-//! fall back on are never named: such an election is an operator's command here.
+//! Topics are sorted by name and never auto-created. A page has at most `max.request.partition.size.limit` partitions,
+//! or the client's limit if that is lower. Its cursor names the first partition of the next page. The last known ELR is
+//! never reported, because in Ottla only an operator's command elects such a replica.
 
 use kafka_protocol::{
     messages::{
@@ -40,13 +39,13 @@ async fn handle(
     )
 }
 
-/// How many partitions a page has at most: at least one, as in Kafka. A page of none would end where it
-/// began, and a client that follows its cursor would never come to an end.
+/// The page size in partitions. As in Kafka it is at least one, because a client would follow the cursor of empty pages
+/// forever.
 fn page_size(asked: i32, most: usize) -> usize {
     usize::try_from(asked).unwrap_or(0).min(most).max(1)
 }
 
-/// Where a page begins: a topic, and a partition of it.
+/// The first topic and partition of a page.
 struct Start<'a> {
     topic: &'a str,
     partition: PartitionIndex,
@@ -68,7 +67,7 @@ fn describe(
         partition: PartitionIndex(cursor.partition_index.max(0)),
     });
     if let Some(start) = &start {
-        // A page may begin in the middle of a topic that has been deleted since the page before.
+        // The cursor's topic may have been deleted since the previous page.
         names.retain(|name| *name >= start.topic);
         if message
             .cursor
@@ -90,7 +89,7 @@ fn describe(
         }
         let topic = match look_up(view, name) {
             Ok(topic) => topic.topic(),
-            // Deleted between two pages: not worth an error, as nobody asked for it by name.
+            // The topic was deleted in the meantime. Skip it, because it was not requested by name.
             Err(_) if every_topic => continue,
             Err(error) => {
                 page.topics.push(absent(name, error));
@@ -161,8 +160,8 @@ fn absent(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic 
         .with_name(Some(wire_name(name)))
 }
 
-/// A cursor of a negative partition: nothing can be described from there. The answer has no error of its
-/// own, so every topic, at least the cursor's, carries it.
+/// The response to a cursor with a negative partition. There is no top-level error field, so every topic carries the
+/// error, or the cursor's topic if there are none.
 fn refused(names: Vec<&str>, cursor_topic: &str) -> DescribeTopicPartitionsResponse {
     let names = if names.is_empty() {
         vec![cursor_topic]
@@ -281,7 +280,7 @@ mod tests {
         let sizes = [i32::MIN, -1, 0, 1, 2, 3, i32::MAX].map(|asked| page_size(asked, 2));
         assert_eq!(sizes, [1, 1, 1, 1, 2, 2, 2]);
         assert_eq!(page_size(5, 0), 1);
-        // Whoever asks for nothing gets to the end all the same.
+        // A client that asks for zero partitions per page still reaches the end.
         let view = view(&[("a", 2), ("b", 1)]);
         let (mut pages, mut next) = (0, Some((String::from("a"), 0)));
         while let Some((topic, partition)) = next {

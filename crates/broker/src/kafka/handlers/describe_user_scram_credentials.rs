@@ -1,5 +1,5 @@
-//! DescribeUserScramCredentials (key 50), version 0: by which mechanisms users can log in (KIP-554). Keys and salts are
-//! never shown.
+//! DescribeUserScramCredentials (key 50), version 0: lists users' SCRAM mechanisms (KIP-554). Keys and salts are never
+//! returned.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,7 @@ async fn handle(
     DescribeUserScramCredentialsResponse::default().with_results(results)
 }
 
-/// What is told of a user whom the request names so many times.
+/// The result for a user whom the request names `times` times.
 fn described(name: StrBytes, times: usize, logins: Vec<ScramLogin>) -> DescribeUserScramCredentialsResult {
     let refusal = match (times, &logins[..]) {
         (1, []) => {

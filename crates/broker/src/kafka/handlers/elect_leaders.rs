@@ -1,6 +1,6 @@
-//! ElectLeaders (key 43), versions 0–2: preferred leaders, or (type 1, from version 1) unclean ones.
-//! Forwarded to the active controller. Null partitions mean every partition; those that needed no
-//! election are then left out of the answer, as in Kafka.
+//! ElectLeaders (key 43), versions 0–2: elects preferred leaders, or unclean ones (type 1, from version 1). Forwarded
+//! to the active controller. Null partitions mean all partitions. As in Kafka, the response then omits those that
+//! needed no election.
 
 use std::collections::BTreeMap;
 
@@ -87,7 +87,7 @@ async fn handle(request: Request, message: ElectLeadersRequest) -> ElectLeadersR
     ElectLeadersResponse::default().with_replica_election_results(results.collect())
 }
 
-/// The answer to a request that failed as a whole; version 0 has no field for that.
+/// The response with a top-level error. Version 0 has no field for it.
 fn whole(request: &Request, error: ErrorCode) -> ElectLeadersResponse {
     let response = ElectLeadersResponse::default();
     if request.version >= 1 {

@@ -1,10 +1,11 @@
 //! Fetch (key 1), versions 4–17: reads record batches.
 //!
-//! Sessions are declined (session id 0, KIP-227 allows it). A fetch that finds too little waits and is
-//! woken at once when a high watermark advances. A first batch larger than every limit is still
-//! returned. Clients that asked the wrong broker are told who leads (KIP-951). Clients that want committed
-//! records alone get them up to the last stable offset, and are told which of them were aborted. From version 11 on a
-//! client may be sent to a replica in its own rack (KIP-392).
+//! - Fetch sessions are declined with session id 0, which KIP-227 allows.
+//! - A fetch that finds too little data waits, and wakes as soon as a high watermark advances.
+//! - The first batch is returned even if it exceeds every size limit.
+//! - A client that asks the wrong broker gets the current leader (KIP-951).
+//! - A read-committed client gets records up to the last stable offset, with the list of aborted transactions.
+//! - From version 11, a client may be redirected to a replica in its rack (KIP-392).
 
 use std::time::Duration;
 
@@ -41,12 +42,13 @@ async fn handle(request: &Request, message: FetchRequest) -> Answer {
         };
         fetch_encoder::encode(request.correlation_id, request.version, fetched)
     };
-    // Epoch 0 asks for all and for a session, −1 for all and to end the one that it names, if there is any. The
-    // others go on with a session, and none was granted.
+    // Epochs 0 and −1 are full fetches, which open and close a session. Any other epoch continues a session, and none
+    // is ever granted.
     if !matches!(message.session_epoch, 0 | -1) {
         return refuse(ErrorCode::FetchSessionIdNotFound);
     }
-    // Followers replicate over their own protocol; −2 is Kafka's debugging consumer.
+    // Reject replica fetches, because followers use their own protocol. Negative ids are consumers, including Kafka's
+    // debugging consumer (−2).
     if message.replica_id.0 >= 0 || message.replica_state.replica_id.0 >= 0 {
         return refuse(ErrorCode::InvalidRequest);
     }
@@ -64,7 +66,7 @@ async fn handle(request: &Request, message: FetchRequest) -> Answer {
             wait_until: (!wait.is_zero()).then(|| Instant::now() + wait),
         },
         transfer: request.transfer,
-        // KIP-110: before version 10, clients could not know of it.
+        // Zstandard requires version 10 (KIP-110).
         zstd: request.version >= 10,
         rack: (request.version >= 11).then(|| message.rack_id.as_str()),
     };

@@ -1,7 +1,8 @@
-//! FindCoordinator (key 10), versions 0–6: which broker coordinates a group or a transaction; from
-//! version 4 on of several keys.
+//! FindCoordinator (key 10), versions 0–6: finds the coordinator of a group or transactional id, or of several from
+//! version 4.
 //!
-//! The first group that asks has `__consumer_offsets` created, the first transactional id `__transaction_state`.
+//! The first group lookup creates `__consumer_offsets`, and the first transactional id lookup creates
+//! `__transaction_state`.
 
 use kafka_protocol::{
     messages::{
@@ -27,11 +28,11 @@ pub(crate) const API: Api = Api::new(ApiKey::FindCoordinator, 0, 6, |request, bo
     run(request, body, handle)
 });
 
-/// Why there is no coordinator to name; the sentence is for the client.
+/// The error code and client message for a failed lookup.
 type Refused = (ErrorCode, String);
 
 async fn handle(request: Request, message: FindCoordinatorRequest) -> FindCoordinatorResponse {
-    // Once for all keys: where the topic cannot be created now, that takes its time to find out.
+    // Do this once for all keys, because a failing topic creation is slow.
     let found = match message.key_type {
         0 => Ok(Coordinated::Group),
         1 => Ok(Coordinated::Transaction),

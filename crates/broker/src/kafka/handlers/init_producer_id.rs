@@ -1,7 +1,7 @@
-//! InitProducerId (key 22), versions 0–5: an identity for an idempotent producer (KIP-98), or for one with a
-//! transactional id, which thereby takes the place of whoever had it before.
+//! InitProducerId (key 22), versions 0–5: assigns an id and epoch to an idempotent or transactional producer (KIP-98).
+//! A transactional producer fences the previous holder of its transactional id.
 //!
-//! Ids come from blocks that the controller hands out, so no two producers ever share one.
+//! Ids come from blocks that the controller allocates, so they are unique.
 
 use coordinator::transaction::Producer;
 use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, InitProducerIdResponse};

@@ -1,5 +1,5 @@
-//! ListConfigResources (key 74), versions 0–1: what has a configuration. Version 0 asks for client metrics alone, of
-//! which there are none.
+//! ListConfigResources (key 74), versions 0–1: lists the resources that have a configuration. Version 0 lists only
+//! client metrics resources, of which there are none.
 
 use std::collections::BTreeSet;
 
@@ -66,7 +66,7 @@ fn is_visible(view: &View, kind: i8, name: &str) -> bool {
         }
 }
 
-/// Topics and live brokers all have a configuration; a group does where one was set.
+/// The resource names of one type: all topics, all live brokers, or the groups that have overrides.
 fn names(image: &ClusterImage, kind: i8) -> Vec<String> {
     match kind {
         TOPIC => image.topic_ids.keys().map(ToString::to_string).collect(),

@@ -1,7 +1,7 @@
-//! ListOffsets (key 2), versions 1–10: the first, last or timestamp's offset of partitions.
+//! ListOffsets (key 2), versions 1–10: looks up partitions' earliest offsets, latest offsets or offsets by timestamp.
 //!
-//! Special timestamps: −1 latest, −2 earliest, −3 the record with the largest timestamp (from version
-//! 7), −4 earliest local (from 8; everything is local), −5 latest tiered (from 9; nothing is tiered).
+//! Special timestamps: −1 latest, −2 earliest, −3 the record with the largest timestamp (from version 7), −4 earliest
+//! local (from 8; everything is local), −5 latest tiered (from 9; nothing is tiered).
 
 use kafka_protocol::messages::{
     ApiKey, ListOffsetsRequest, ListOffsetsResponse,

@@ -48,7 +48,8 @@ async fn handle(
     ListPartitionReassignmentsResponse::default().with_topics(topics.collect())
 }
 
-/// Those of the request under way, each once; all where it names none. What is unknown is left out, as in Kafka.
+/// The requested partitions that are being reassigned, without duplicates. Null topics mean all. As in Kafka, unknown
+/// partitions are omitted.
 fn wanted(image: &ClusterImage, message: &ListPartitionReassignmentsRequest) -> Vec<TopicPartition> {
     let Some(topics) = &message.topics else {
         return image.reassigned.iter().copied().collect();

@@ -46,7 +46,7 @@ async fn handle(request: Request, message: ListTransactionsRequest) -> ListTrans
 }
 
 fn filter(message: &ListTransactionsRequest) -> Result<ListFilter, ErrorCode> {
-    // States of which none is known let nothing through.
+    // A filter with only unknown states matches nothing.
     let states = message.state_filters.iter();
     let statuses: BTreeSet<Status> = states.filter_map(|state| Status::from_name(state)).collect();
     let pattern = message.transactional_id_pattern.as_deref();

@@ -1,8 +1,8 @@
-//! Metadata (key 3), versions 0–13: brokers, topics, partitions and who leads them.
+//! Metadata (key 3), versions 0–13: describes brokers, topics, partitions and leaders from this broker's image.
 //!
-//! Answers from this broker's image. Where `auto.create.topics.enable` and the request allow it, a
-//! topic that is not there is created, and the answer waits (briefly) until this broker knows it. The
-//! broker named as controller is a live broker: any broker forwards admin requests.
+//! If `auto.create.topics.enable` and the request allow it, a missing topic is created, and the response waits briefly
+//! until this broker has applied it. The reported controller is a live broker, because any broker forwards admin
+//! requests.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub(crate) const API: Api = Api::new(ApiKey::Metadata, 0, 13, |request, body| {
 
 async fn handle(request: Request, message: MetadataRequest) -> MetadataResponse {
     let wanted = wanted(&request, &message);
-    // Before version 4 clients could not say no.
+    // Before version 4, clients cannot opt out of topic creation.
     let may_create = request.version < 4 || message.allow_auto_topic_creation;
     let mut creation_errors = BTreeMap::new();
     if let (Some(wanted), true) = (&wanted, may_create) {
@@ -94,7 +94,7 @@ async fn handle(request: Request, message: MetadataRequest) -> MetadataResponse 
         .with_topics(topics)
 }
 
-/// `None`: every topic. In version 0 an empty list says so, later a null one.
+/// The requested topics, or `None` for all. Version 0 requests all topics with an empty list, later versions with null.
 fn wanted(request: &Request, message: &MetadataRequest) -> Option<Vec<TopicRef>> {
     let topics = message.topics.as_ref()?;
     if topics.is_empty() && request.version == 0 {

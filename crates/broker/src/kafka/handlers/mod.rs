@@ -1,4 +1,4 @@
-//! One file per Kafka API. Each opens with its versions, what it does and what it does not.
+//! One file per Kafka API. Each file's header gives its versions, behaviour and limitations.
 
 pub(crate) mod acls;
 pub(crate) mod add_offsets_to_txn;

@@ -1,5 +1,4 @@
-//! OffsetDelete (key 47), version 0: forgets what a group has committed for partitions that it is not
-//! subscribed to.
+//! OffsetDelete (key 47), version 0: deletes a group's committed offsets for partitions that it is not subscribed to.
 
 use kafka_protocol::messages::{ApiKey, OffsetDeleteRequest, OffsetDeleteResponse};
 

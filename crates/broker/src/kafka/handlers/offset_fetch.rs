@@ -1,8 +1,8 @@
-//! OffsetFetch (key 9), versions 1–9: what a group has committed; from version 8 on of several groups.
-//! Version 1 has errors per partition only, versions 2 to 7 one for the whole answer, later ones one per
-//! group. No topics (null, from version 2 on) means all of them.
+//! OffsetFetch (key 9), versions 1–9: returns a group's committed offsets, or several groups' from version 8. Version 1
+//! has only per-partition errors, versions 2 to 7 add a top-level error, and later versions have one per group. From
+//! version 2, null topics mean all topics.
 //!
-//! Every broker answers for every group: where another one coordinates it, that one is asked.
+//! Any broker serves any group, by proxying the request to the coordinator if necessary.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -20,15 +20,15 @@ pub(crate) const API: Api = Api::new(ApiKey::OffsetFetch, 1, 9, |request, body| 
     run(request, body, handle)
 });
 
-/// How long the coordinator is looked for, for a client that asks elsewhere or too early: about as long as
-/// it takes another broker to take over. The client's heartbeats wait behind its question meanwhile.
+/// How long a proxied request looks for the coordinator. This is about the duration of a coordinator failover. The
+/// client's heartbeats queue behind the request in the meantime.
 const LOOK_FOR: Duration = Duration::from_secs(1);
 
 async fn handle(request: Request, message: OffsetFetchRequest) -> OffsetFetchResponse {
     let require_stable = message.require_stable;
     let deadline = Instant::now() + LOOK_FOR;
     if request.version >= 8 {
-        // All that a group has is told once.
+        // Return a group's complete offsets only once, even if they are requested repeatedly.
         let mut whole = HashSet::new();
         let groups: Vec<OffsetFetchRequestGroup> = message
             .groups
@@ -70,15 +70,15 @@ async fn handle(request: Request, message: OffsetFetchRequest) -> OffsetFetchRes
         .with_topics(fetched.topics.into_iter().map(single).collect())
 }
 
-/// Groups that have more than one entry. No client does that, and another broker is not asked for it: answers
-/// are many times as large as such entries, and what comes from there is shared by none.
+/// The groups that appear more than once in the request, which no real client sends. They are not proxied, because a
+/// response is many times larger than its entry, and proxied responses share no memory.
 fn named_again(groups: &[OffsetFetchRequestGroup]) -> HashSet<GroupId> {
     let mut named = HashSet::new();
     let again = groups.iter().filter(|group| !named.insert(&group.group_id));
     again.map(|group| group.group_id.clone()).collect()
 }
 
-/// A topic as the versions of a single group have it.
+/// Converts a topic to the single-group format used before version 8.
 fn single(
     topic: kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics,
 ) -> OffsetFetchResponseTopic {
@@ -95,7 +95,7 @@ fn single(
         .with_partitions(partitions.collect())
 }
 
-/// The answer of version 1 where the whole request fails.
+/// The version 1 response for a top-level error, which is repeated for every partition.
 fn all_failed(topics: Vec<OffsetFetchRequestTopics>, code: i16) -> Vec<OffsetFetchResponseTopic> {
     let failed = topics.into_iter().map(|topic| {
         let partitions = topic.partition_indexes.into_iter().map(|index| {

@@ -1,5 +1,5 @@
-//! OffsetForLeaderEpoch (key 23), versions 2–4: where an epoch ends in the leader's log (KIP-101,
-//! KIP-279, KIP-320). Consumers ask after a failover to notice a truncated log.
+//! OffsetForLeaderEpoch (key 23), versions 2–4: returns an epoch's end offset in the leader's log (KIP-101, KIP-279,
+//! KIP-320). Consumers use it after a failover to detect log truncation.
 
 use kafka_protocol::messages::{
     ApiKey, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
@@ -30,7 +30,7 @@ async fn handle(request: Request, message: OffsetForLeaderEpochRequest) -> Offse
                 );
                 let answer = EpochEndOffset::default().with_partition(asked.partition);
                 match end {
-                    // No epoch ends nowhere; the leader's log would say "before everything".
+                    // A negative epoch has no end offset, although the log would treat it as preceding all epochs.
                     Ok(Some(end)) if asked.leader_epoch >= 0 => answer
                         .with_leader_epoch(end.epoch.get())
                         .with_end_offset(end.end_offset.get()),

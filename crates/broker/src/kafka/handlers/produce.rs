@@ -1,10 +1,10 @@
-//! Produce (key 0), versions 3–13 (0–2 are advertised, as Kafka 4 does for old librdkafka, and close
-//! the connection): appends record batches.
+//! Produce (key 0), versions 3–13: appends record batches. Versions 0–2 are advertised, as Kafka 4 does for old
+//! librdkafka, but they close the connection.
 //!
-//! Two phases. [`begin`] validates and enqueues every append before it is over, so pipelined requests
-//! keep their order where each is begun after the one before; the future that comes out of it waits for
-//! the acknowledgements. Where a batch begins a transaction in its partition, the transaction's coordinator
-//! is asked in the first phase. From version 12 on that adds the partition to the transaction (KIP-890).
+//! A request has two phases. [`begin`] validates and queues every append, so pipelined requests keep their order if
+//! each starts after the previous one. It returns a future that waits for the acknowledgements. If a batch starts a
+//! transaction in its partition, the first phase also contacts the transaction coordinator. From version 12, that adds
+//! the partition to the transaction (KIP-890).
 
 use std::time::Duration;
 
@@ -59,22 +59,22 @@ const ADDS_PARTITIONS: i16 = 12;
 const BEHIND_A_REFUSAL: &str =
     "the producer's batch before this one was refused, and has to be sent again first";
 
-/// One partition's batch, from its arrival to its answer.
+/// The state of one partition's batch, from arrival to response.
 struct Entry {
     index: i32,
-    /// Where its producer is idempotent.
+    /// The batch's sequence range, if its producer is idempotent.
     sequences: Option<Sequences>,
     state: State,
 }
 
 enum State {
-    /// Nobody has judged it yet.
+    /// The batch has not been validated yet.
     Arrived(Option<Bytes>),
     Appending(AppendTicket),
     Done(Outcome),
 }
 
-/// How one partition's append ended.
+/// The result of one partition's append.
 struct Outcome {
     error: ErrorCode,
     result: Option<AppendResult>,
@@ -117,7 +117,7 @@ impl Entry {
         }
     }
 
-    /// Its records, unless it has been judged.
+    /// Takes the records, unless the batch already has a result or is queued.
     fn produced<'a>(&mut self, topic: &'a TopicRef) -> Option<Produced<'a>> {
         let State::Arrived(records) = &mut self.state else {
             return None;
@@ -137,7 +137,7 @@ impl Entry {
         };
     }
 
-    /// Waits as long as `acks` asks for.
+    /// Waits for the acknowledgement that `acks` requires.
     async fn outcome(self, request: &Request, acks: Option<Acks>, deadline: Instant) -> Outcome {
         let result = match self.state {
             State::Arrived(_) => unreachable!("every batch is judged in the first phase"),
@@ -169,8 +169,8 @@ fn refuse(request: &Request, batch: Option<Sequences>, refusal: AppendError) -> 
     }
 }
 
-/// Validates and enqueues; what comes out waits. With acks=0 nothing is answered, and a failure closes
-/// the connection.
+/// Validates and queues the appends, and returns a future that waits for them. With acks=0 there is no response, and a
+/// failure closes the connection.
 async fn begin(
     request: Request,
     message: ProduceRequest,
@@ -185,7 +185,7 @@ async fn begin(
     };
     let options = acks.map(|acks| ProduceOptions {
         acks,
-        // KIP-110: before version 7, clients could not know of Zstandard.
+        // Zstandard requires version 7 (KIP-110).
         zstd: request.version >= 7,
     });
     let mut topics = arrive(&request, message.topic_data);
@@ -258,7 +258,7 @@ async fn append_in_transaction(
     }
 }
 
-/// Neither all, nor none, nor the leader is to acknowledge.
+/// Fails every batch because `acks` is not -1, 0 or 1.
 fn refuse_acks(topics: &mut [Topic], acks: i16) {
     for entry in topics.iter_mut().flat_map(|topic| &mut topic.entries) {
         let why = format!("acks={acks}: only -1 (all), 0 and 1 are possible");
@@ -318,7 +318,7 @@ async fn finish(
     Ok(Some(request.answer(&response)?))
 }
 
-/// Adds who leads the partition now, where the client asked the wrong broker (KIP-951).
+/// Adds the current leader if the client asked the wrong broker (KIP-951).
 fn with_hint(request: &Request, reference: &TopicRef, index: i32, outcome: Outcome) -> Outcome {
     if !matches!(
         outcome.error,

@@ -1,5 +1,5 @@
-//! SyncGroup (key 14), versions 0–5: the leader of a generation hands in the
-//! assignments, every member waits for its own.
+//! SyncGroup (key 14), versions 0–5: the group leader submits a generation's assignments, and each member waits for its
+//! own.
 
 use coordinator::group::{GroupReply, GroupRequest};
 use kafka_protocol::messages::{ApiKey, SyncGroupRequest, SyncGroupResponse};
@@ -11,7 +11,7 @@ pub(crate) const API: Api = Api::new(ApiKey::SyncGroup, 0, 5, |request, body| {
     run(request, body, handle)
 });
 
-/// From which version on a member says which protocol it takes its generation to have (KIP-559).
+/// The first version in which a member states its generation's protocol (KIP-559).
 const NAMES_PROTOCOL: i16 = 5;
 
 async fn handle(request: Request, message: SyncGroupRequest) -> SyncGroupResponse {
@@ -25,7 +25,7 @@ async fn handle(request: Request, message: SyncGroupRequest) -> SyncGroupRespons
     }
 }
 
-/// Whether the type and the name of the protocol are there, where the version wants both.
+/// Whether the protocol type and name are present, if the version requires them.
 fn names_protocol(version: i16, message: &SyncGroupRequest) -> bool {
     version < NAMES_PROTOCOL || message.protocol_type.is_some() && message.protocol_name.is_some()
 }

@@ -1,5 +1,5 @@
-//! TxnOffsetCommit (key 28), versions 0–5: a producer commits what a group has consumed together with what it has written
-//! (KIP-98). From version 5 on that also adds the group to the transaction (KIP-890).
+//! TxnOffsetCommit (key 28), versions 0–5: commits a group's offsets as part of a producer's transaction (KIP-98). From
+//! version 5, it also adds the group to the transaction (KIP-890).
 
 use kafka_protocol::messages::{ApiKey, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use protocol::ErrorCode;

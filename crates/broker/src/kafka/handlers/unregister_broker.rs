@@ -1,5 +1,5 @@
-//! UnregisterBroker (key 64), version 0: forgets a broker that will not come back. Forwarded to the active
-//! controller.
+//! UnregisterBroker (key 64), version 0: removes the registration of a broker that will not return. Forwarded to the
+//! active controller.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ pub(crate) const API: Api = Api::new(ApiKey::UnregisterBroker, 0, 0, |request, b
     run(request, body, handle)
 });
 
-/// The request says nothing of it; clients wait for 30 seconds by default (`request.timeout.ms`).
+/// The request has no timeout field. Clients wait 30 seconds by default (`request.timeout.ms`).
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn handle(request: Request, message: UnregisterBrokerRequest) -> UnregisterBrokerResponse {

@@ -1,5 +1,5 @@
-//! UpdateFeatures (key 57), versions 0–2: finalizes feature levels (KIP-584). Forwarded to the active
-//! controller, which asks every node whether it knows them.
+//! UpdateFeatures (key 57), versions 0–2: finalizes feature levels (KIP-584). Forwarded to the active controller, which
+//! checks that every node supports them.
 
 use kafka_protocol::{
     messages::{
@@ -56,7 +56,7 @@ fn to_wire(version: i16, update: FeatureUpdateKey) -> FeatureUpdate {
     }
 }
 
-/// From version 2 an update that failed is told once, for the whole request.
+/// Builds the response. From version 2, a failed update is reported as a single top-level error.
 fn answer(version: i16, features: Vec<NamedError>) -> UpdateFeaturesResponse {
     if version >= 2 {
         let failed = features.into_iter().filter_map(|feature| feature.error);

@@ -25,7 +25,7 @@ pub(crate) const API: Api = Api::new(ApiKey::WriteTxnMarkers, 1, 1, |request, bo
     run(request, body, handle)
 });
 
-/// The request names no time: as long as Kafka's tools wait.
+/// The request has no timeout field, so this matches how long Kafka's tools wait.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 async fn handle(request: Request, message: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
