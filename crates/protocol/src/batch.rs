@@ -1,7 +1,7 @@
 //! Record batches v2 as opaque bytes with a readable header.
 //!
-//! A batch is produced once, by a client, and from then on travels and rests unchanged but for the
-//! two fields that lie outside its checksum: the base offset and the partition leader epoch.
+//! A batch is replicated and stored as the client produced it, except for the two fields outside its checksum: the base
+//! offset and the partition leader epoch.
 //!
 //! ```text
 //!  0 base offset i64      16 magic i8 (2)         35 max timestamp i64
@@ -21,9 +21,9 @@ use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 pub use build::{BatchBuilder, HeaderField, KeyValue, put_record};
 pub use marker::{EndMarker, TransactionEnd, TransactionVersion};
 
-/// Bytes of a batch before its records.
+/// The size of a batch header in bytes.
 pub const HEADER_LEN: usize = 61;
-/// Bytes of a batch before what its length field counts.
+/// The size of the base offset and length fields, which the length does not include.
 pub const LENGTH_OVERHEAD: usize = 12;
 /// The only record format that Ottla stores (KIP-724).
 pub const MAGIC: i8 = 2;
@@ -50,27 +50,27 @@ pub enum Compression {
     Zstd,
 }
 
-/// Whose clock the batch's max timestamp shows (attribute bit 3).
+/// The source of the batch's max timestamp (attribute bit 3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TimestampType {
-    /// The producer's.
+    /// The producer's clock.
     CreateTime,
-    /// The leader's, at the append.
+    /// The leader's clock at the time of the append.
     LogAppendTime,
 }
 
-/// What is wrong with the bytes of a batch.
+/// Why a batch is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// Fewer bytes than a header, or than the batch says it has.
+    /// The input is shorter than a header, or than the batch's declared length.
     #[error("batch needs {needed} bytes, {available} are there")]
     Truncated {
-        /// Bytes the batch would take.
+        /// The number of bytes needed.
         needed: usize,
-        /// Bytes that are left.
+        /// The number of bytes available.
         available: usize,
     },
-    /// The length field cannot be right.
+    /// The length field is negative or too small for a header.
     #[error("batch length {0} is impossible")]
     Length(i32),
     /// Not record format v2.
@@ -79,9 +79,9 @@ pub enum BatchError {
     /// The checksum does not match.
     #[error("batch CRC is {actual:#010x}, its header says {stored:#010x}")]
     Crc {
-        /// What the header says.
+        /// The checksum in the header.
         stored: u32,
-        /// What the bytes give.
+        /// The computed checksum.
         actual: u32,
     },
     /// Attribute bits 0–2 name no codec.
@@ -95,7 +95,7 @@ pub enum BatchError {
 /// The fields of a batch's header, decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Offset of the first record (of the first one before compaction).
+    /// The offset of the first record, even if compaction has removed it.
     pub base_offset: Offset,
     /// Bytes of the whole batch, length field and base offset included.
     pub size: usize,
@@ -107,19 +107,18 @@ pub struct BatchHeader {
     pub attributes: i16,
     /// Last offset of the batch, relative to the base offset.
     pub last_offset_delta: i32,
-    /// What the records' timestamps are relative to, in milliseconds since 1970: the first record's
-    /// when it was produced, −1 for none; the [delete horizon](BatchHeader::delete_horizon) once
-    /// compaction has set one.
+    /// The base of the records' timestamp deltas, in milliseconds since 1970. As produced, it is the first record's
+    /// timestamp, or −1 for none. Compaction may replace it with the [delete horizon](BatchHeader::delete_horizon).
     pub base_timestamp: i64,
     /// Largest timestamp of the batch in milliseconds since 1970, −1 for none.
     pub max_timestamp: i64,
-    /// Producer id, where the producer is idempotent.
+    /// The producer id, if the producer is idempotent.
     pub producer_id: Option<ProducerId>,
     /// Producer epoch; meaningful with a producer id.
     pub producer_epoch: ProducerEpoch,
     /// Sequence of the first record, −1 for none.
     pub base_sequence: i32,
-    /// How many records the batch says it has.
+    /// The declared number of records.
     pub record_count: i32,
 }
 
@@ -130,8 +129,8 @@ fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 }
 
 impl BatchHeader {
-    /// Reads a header from the front of `bytes` and checks that the whole batch is there. The
-    /// checksum is not looked at: see [`verify_crc`].
+    /// Parses the header at the start of `bytes` and checks that the whole batch is present. It does not verify the
+    /// checksum; see [`verify_crc`].
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let size = batch_size(bytes)?;
         let magic = bytes.get(MAGIC_AT).copied().unwrap_or_default() as i8;
@@ -147,7 +146,7 @@ impl BatchHeader {
         Self::parse_header(bytes)
     }
 
-    /// Like [`BatchHeader::parse`] where only the header's 61 bytes are at hand.
+    /// Like [`BatchHeader::parse`], but needs only the header's 61 bytes.
     pub fn parse_header(bytes: &[u8]) -> Result<Self, BatchError> {
         if bytes.len() < HEADER_LEN {
             return Err(BatchError::Truncated {
@@ -162,7 +161,7 @@ impl BatchHeader {
         }
         let base_offset = Offset(i64::from_be_bytes(bytes_at(bytes, 0)));
         let last_offset_delta = i32::from_be_bytes(bytes_at(bytes, 23));
-        // One below the maximum: the offset after the last must exist too.
+        // The last offset must be below the maximum, so that the next offset does not overflow.
         let last = base_offset
             .0
             .checked_add(i64::from(last_offset_delta))
@@ -209,7 +208,7 @@ impl BatchHeader {
         }
     }
 
-    /// Whose clock the timestamps show.
+    /// The batch's timestamp type.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.attributes & 0x08 == 0 {
             TimestampType::CreateTime
@@ -235,7 +234,7 @@ impl BatchHeader {
         (self.attributes & DELETE_HORIZON_BIT != 0).then_some(self.base_timestamp)
     }
 
-    /// Sequence of the last record, wrapping as producers wrap it: after `i32::MAX` comes 0.
+    /// The sequence number of the last record. It wraps from `i32::MAX` to 0, as in producers.
     pub fn last_sequence(&self) -> i32 {
         let sum = i64::from(self.base_sequence) + i64::from(self.last_offset_delta);
         if self.base_sequence < 0 {
@@ -246,7 +245,7 @@ impl BatchHeader {
     }
 }
 
-/// Bytes that the batch at the front of `bytes` takes, by its length field.
+/// The size of the batch at the start of `bytes`, according to its length field.
 pub fn batch_size(bytes: &[u8]) -> Result<usize, BatchError> {
     if bytes.len() < LENGTH_OVERHEAD {
         return Err(BatchError::Truncated {
@@ -261,7 +260,7 @@ pub fn batch_size(bytes: &[u8]) -> Result<usize, BatchError> {
     }
 }
 
-/// Compares a whole batch's checksum with its bytes.
+/// Verifies the checksum of a whole batch.
 pub fn verify_crc(batch: &[u8]) -> Result<(), BatchError> {
     if batch.len() < HEADER_LEN {
         return Err(BatchError::Truncated {
@@ -278,8 +277,8 @@ pub fn verify_crc(batch: &[u8]) -> Result<(), BatchError> {
     }
 }
 
-/// The first sixteen bytes of a batch (base offset, length, leader epoch) with new offset and
-/// epoch: written in front of `batch[16..]` they place it without a copy and without a new checksum.
+/// The first sixteen bytes of a batch (base offset, length, leader epoch), with a new offset and epoch. Writing them
+/// before `batch[16..]` assigns the batch its position without copying it or recomputing its checksum.
 ///
 /// # Panics
 /// When `batch` is shorter than a header; callers hold a parsed batch.
@@ -301,21 +300,21 @@ pub fn set_log_append_time(batch: &mut [u8], timestamp: i64) {
     renew_crc(batch);
 }
 
-/// What compaction changes in the header of a batch of which it drops records. Offsets, producer and
-/// sequence stay: they tell what the batch once was.
+/// The header fields that compaction changes when it removes records from a batch. The offsets, producer and sequence
+/// numbers keep their original values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Thinned {
-    /// Records that are left.
+    /// The number of remaining records.
     pub record_count: i32,
-    /// What their timestamps are relative to, ms since 1970.
+    /// The base of their timestamp deltas, in milliseconds since 1970.
     pub base_timestamp: i64,
-    /// The base timestamp is the [delete horizon](BatchHeader::delete_horizon).
+    /// Whether the base timestamp is the [delete horizon](BatchHeader::delete_horizon).
     pub delete_horizon: bool,
-    /// The largest timestamp that is left, ms since 1970.
+    /// The largest remaining timestamp, in milliseconds since 1970.
     pub max_timestamp: i64,
 }
 
-/// Writes what compaction has changed into the header and renews the checksum.
+/// Writes compaction's changes to the header and recomputes the checksum.
 ///
 /// # Panics
 /// When `batch` is shorter than a header; callers hold a parsed batch.
@@ -331,8 +330,8 @@ pub fn thin(batch: &mut [u8], thinned: &Thinned) {
     renew_crc(batch);
 }
 
-/// The header of `batch` alone: no records, but all offsets, the producer and its sequence. What
-/// compaction keeps of a batch that must not be forgotten.
+/// A copy of `batch` without records, which keeps its offsets, producer and sequence numbers. Compaction writes it when
+/// it removes every record of a batch whose header is still needed.
 ///
 /// # Panics
 /// When `batch` is shorter than a header; callers hold a parsed batch.
@@ -374,8 +373,8 @@ pub fn put_varint(out: &mut Vec<u8>, value: i64) {
     out.push(rest as u8);
 }
 
-/// Reads Kafka's zigzag varint from the front of `bytes`: the value and the bytes it took, `None`
-/// when it is cut off or longer than ten bytes.
+/// Reads a Kafka zigzag varint from the start of `bytes`. Returns the value and its encoded length, or `None` if it is
+/// truncated or overflows 64 bits.
 pub fn get_varint(bytes: &[u8]) -> Option<(i64, usize)> {
     let mut raw: u64 = 0;
     for (i, &byte) in bytes.iter().take(10).enumerate() {
@@ -390,8 +389,8 @@ pub fn get_varint(bytes: &[u8]) -> Option<(i64, usize)> {
     None
 }
 
-/// Walks the batches that lie back to back in a buffer, yielding slices that share its memory.
-/// After the first error it ends; `consumed` then tells where the damage begins.
+/// An iterator over the consecutive batches in a buffer, which yields slices that share its memory. It ends after the
+/// first error, and `consumed` then gives the position of the invalid batch.
 #[derive(Clone, Debug)]
 pub struct Batches {
     bytes: Bytes,
@@ -400,7 +399,7 @@ pub struct Batches {
 }
 
 impl Batches {
-    /// Walks `bytes`.
+    /// Iterates over the batches in `bytes`.
     pub fn new(bytes: Bytes) -> Self {
         Self {
             bytes,

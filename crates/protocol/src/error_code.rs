@@ -15,7 +15,7 @@ macro_rules! error_codes {
             /// Every code that Ottla knows, in ascending order.
             pub const ALL: &'static [Self] = &[$(Self::$variant),*];
 
-            /// The number that travels on the wire.
+            /// The numeric code in the Kafka protocol.
             pub const fn code(self) -> i16 {
                 match self { $(Self::$variant => $code,)* }
             }
@@ -30,7 +30,7 @@ macro_rules! error_codes {
                 match self { $(Self::$variant => $name,)* }
             }
 
-            /// Whether stock clients send the request again after this error.
+            /// Whether standard Kafka clients retry after this error.
             pub const fn is_retriable(self) -> bool {
                 match self { $(Self::$variant => $retriable,)* }
             }
@@ -154,7 +154,7 @@ error_codes! {
 }
 
 impl ErrorCode {
-    /// Whether this says that nothing went wrong.
+    /// Whether this code means success.
     pub const fn is_none(self) -> bool {
         matches!(self, Self::None)
     }

@@ -1,49 +1,49 @@
-//! Feature levels (KIP-584): what a cluster has agreed on, so that nodes of different versions can share it.
+//! Feature levels (KIP-584), which let nodes of different versions run in one cluster.
 //!
-//! A level says what may be written where every node reads it: a record kind, or a field that an older node
-//! would misread. Nothing of a level is written before the level is finalized in the metadata log, and none is
-//! finalized that a registered node does not know. A cluster whose log names no level has level 1 of each.
+//! A level enables a record type, or a field that an older node would misread. Nothing that a level enables is written
+//! until the level is finalized in the metadata log, and a level is finalized only if every registered node supports
+//! it. If the log has no level for a feature, `metadata.version` is at 1 and any other feature is at 0.
 
 use crate::grpc::v1::SupportedFeature;
 
-/// The feature that guards the metadata log.
+/// The feature that versions the metadata log.
 ///
 /// | Level | What it adds |
 /// |---|---|
 /// | 1 | commit b4c8e7f |
 /// | 2 | numbered entries (`MetadataEntry.sequence`), the quorum's lineage (`ClusterRecord.lineage_id`), an empty `cleanup.policy` |
-/// | 3 | records of ACLs, SCRAM credentials and client quotas; partitions whose replicas are being exchanged |
+/// | 3 | records for ACLs, SCRAM credentials and client quotas; partition reassignments |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which a claim's entries are numbered and the log has a lineage.
 pub const NUMBERED_ENTRIES: i16 = 2;
 
-/// The level of `metadata.version` from which there are ACLs, users' credentials and client quotas.
+/// The level of `metadata.version` that adds ACLs, SCRAM credentials and client quotas.
 pub const ACCESS_CONTROL: i16 = 3;
 
-/// The level of `metadata.version` from which replicas may be exchanged: older leaders and controllers differ in how
-/// many of them must have a record of such a partition.
+/// The level of `metadata.version` that adds reassignments. Older leaders and controllers disagree on how many replicas
+/// must have a record while a partition is being reassigned.
 pub const REASSIGNMENT: i16 = 3;
 
 /// The level of `metadata.version` that new clusters start with.
 pub const NEWEST_METADATA_VERSION: i16 = ACCESS_CONTROL;
 
-/// Which partition of `__consumer_offsets` keeps a group whose name has a negative hash: at level 1 Kafka's, at level 0
-/// that of commit b4c8e7f. Clusters are born with 1; one that has the topic stays at its level, or the offsets that it
-/// has committed would not be found.
+/// The feature that maps a group id with a negative hash to a partition of `__consumer_offsets`. Level 1 uses Kafka's
+/// mapping, and level 0 that of commit b4c8e7f. New clusters start at 1. A cluster that already has the topic keeps its
+/// level, because its committed offsets would otherwise not be found.
 pub const COORDINATOR_PLACEMENT: &str = "ottla.coordinator.placement";
 
-/// How clients and coordinators handle transactions (KIP-890). The only level that may go down again, while clients
-/// work: both protocols are always spoken, and the level only says which one clients should choose.
+/// The feature that selects the transaction protocol (KIP-890). It is the only one that can be downgraded, even while
+/// clients are running, because brokers always support both protocols and the level only tells clients which to use.
 ///
 /// | Level | What it adds |
 /// |---|---|
 /// | 0 | a producer keeps its epoch from one transaction to the next |
-/// | 1 | records of `__transaction_state` that can grow |
-/// | 2 | each end of a transaction raises the epoch, and a producer's first batch adds its partition |
+/// | 1 | flexible (extensible) records in `__transaction_state` |
+/// | 2 | the epoch is bumped at the end of every transaction, and a producer's first batch adds its partition |
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
-/// A feature with the levels that a binary knows.
+/// A feature and the range of levels that a binary supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {
     /// Its name, as Kafka's tools show it.
@@ -65,8 +65,8 @@ impl Supported {
     }
 }
 
-/// Whether controllers are added and removed while the cluster runs (KIP-853): at level 1 the metadata log says who votes,
-/// at level 0 `controller.quorum.voters` has to say the same.
+/// The feature that allows controllers to be added and removed at runtime (KIP-853). At level 1 the metadata log
+/// defines the voters. At level 0, `controller.quorum.voters` must match it.
 pub const KRAFT_VERSION: &str = "kraft.version";
 
 /// The level of `kraft.version` from which the voters may change.

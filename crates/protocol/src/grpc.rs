@@ -1,14 +1,14 @@
 //! Messages, clients and servers generated from `proto/ottla/v1` at build time, without `protoc`.
 //!
-//! Generated code follows prost's own style, so the workspace's documentation and pedantic lints do
-//! not apply to it; the .proto files carry the documentation. Its codec bounds what a request of a client
-//! takes in memory before it decodes it ([`codec`], [`footprint`]).
+//! Generated code follows prost's own style, so the workspace's documentation and pedantic lints do not apply to it.
+//! The .proto files carry the documentation. The codec limits the memory that a client's request may use before
+//! decoding it ([`codec`], [`footprint`]).
 
 pub mod codec;
 mod committed_entry;
 pub mod footprint;
 
-/// Everything of the package `ottla.v1`.
+/// The generated code for the package `ottla.v1`.
 #[allow(
     missing_docs,
     unreachable_pub,

@@ -11,13 +11,13 @@ const FOREIGN_TEXT: usize = 64;
 /// The identity that this process sends to its peers.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalNode<'a> {
-    /// Its cluster; a broker that has never met its quorum has none yet.
+    /// Its cluster id. A broker that has never reached its quorum has none yet.
     pub cluster_id: Option<&'a ClusterId>,
     /// Its `node.id`.
     pub node_id: BrokerId,
     /// The directory that holds its identity.
     pub directory_id: DirectoryId,
-    /// This run of the process.
+    /// The id of this run of the process.
     pub incarnation: IncarnationId,
 }
 
@@ -33,9 +33,9 @@ pub enum HelloMismatch {
     ProtocolVersion {
         /// The peer.
         peer: BrokerId,
-        /// The lowest version that it speaks.
+        /// The lowest version that the peer supports.
         lowest: u32,
-        /// The highest one.
+        /// The highest version that the peer supports.
         highest: u32,
     },
     /// A node of another cluster.
@@ -43,7 +43,7 @@ pub enum HelloMismatch {
     Cluster {
         /// The peer.
         peer: BrokerId,
-        /// Its cluster, as it names it: shortened and escaped.
+        /// The cluster id that the peer sent, truncated and escaped.
         found: String,
         /// This node's cluster id.
         own: ClusterId,
@@ -58,7 +58,7 @@ pub enum HelloMismatch {
         /// This node's id.
         own: BrokerId,
     },
-    /// The peer's quorum knows this node by another directory.
+    /// The peer's quorum has a different directory id for this node.
     #[error(
         "node {peer} knows controller {own} by directory {expected}, and this is directory {found}, which has no vote: \
          mount the disk whose meta.properties names {expected}, and start controller {own} on it"
@@ -68,14 +68,14 @@ pub enum HelloMismatch {
         peer: BrokerId,
         /// This node's id.
         own: BrokerId,
-        /// The directory that holds our vote, as the peer knows.
+        /// The directory that the peer expects to hold this node's vote.
         expected: DirectoryId,
-        /// The directory that we run on.
+        /// This node's directory.
         found: DirectoryId,
     },
 }
 
-/// `FAILED_PRECONDITION` with the sentence that names the difference (`common.proto`).
+/// Converts to `FAILED_PRECONDITION`, with a message that describes the mismatch (see `common.proto`).
 impl From<HelloMismatch> for tonic::Status {
     fn from(mismatch: HelloMismatch) -> Self {
         Self::failed_precondition(mismatch.to_string())
@@ -153,8 +153,7 @@ impl LocalNode<'_> {
     }
 }
 
-/// The version of the internal protocol that this node and the greeting's sender speak with each other: the
-/// highest that both know. `None` where there is none.
+/// The highest version of the internal protocol that both this node and the sender of `hello` support, if any.
 pub fn common_version(hello: &InternalHello) -> Option<u32> {
     // A node that sends no highest version supports exactly one.
     let theirs = hello.protocol_version..=hello.max_protocol_version.max(hello.protocol_version);

@@ -1,7 +1,7 @@
-//! Newtypes for every number and id that crosses a function or a wire.
+//! Newtypes for the numbers and ids that are passed between functions and nodes.
 //!
-//! Arithmetic is limited to what makes sense: an [`Offset`] has a next one and a distance, an epoch
-//! has a next one. `Option` stands where Kafka's wire uses −1; only codecs know the sentinels.
+//! Arithmetic is limited to meaningful operations: an [`Offset`] has a successor and a distance, and an epoch has a
+//! successor. `Option` replaces the −1 of Kafka's wire format, so only codecs handle sentinel values.
 
 use std::fmt;
 
@@ -50,11 +50,11 @@ macro_rules! uuid_id {
         pub struct $name(pub Uuid);
 
         impl $name {
-            /// The id of all zeroes: on Kafka's wire it means "none".
+            /// The zero id, which means "none" in the Kafka protocol.
             pub const ZERO: Self = Self(Uuid::nil());
 
-            /// A fresh random id. Its text does not begin with `-`, as in Kafka: command lines would
-            /// take it for an option.
+            /// A new random id. As in Kafka, its text never starts with `-`, which a command line would parse as an
+            /// option.
             pub fn random() -> Self {
                 loop {
                     let id = Self(Uuid::new_v4());
@@ -69,7 +69,7 @@ macro_rules! uuid_id {
                 self.0.is_nil()
             }
 
-            /// The sixteen bytes, as they travel in Ottla's own messages.
+            /// The id's sixteen bytes, as used in Ottla's own messages.
             pub fn to_vec(self) -> Vec<u8> {
                 self.0.as_bytes().to_vec()
             }
@@ -115,15 +115,15 @@ number! {
     Offset(i64)
 }
 number! {
-    /// Counts the leaders of one partition (KIP-101); for the metadata log: the Raft term.
+    /// The leader epoch of a partition (KIP-101). For the metadata log, it is the Raft term.
     LeaderEpoch(i32)
 }
 number! {
-    /// Counts the changes of one partition's record at the controller (KIP-497).
+    /// The version of a partition's state at the controller, incremented on every change (KIP-497).
     PartitionEpoch(i32)
 }
 number! {
-    /// Given to a broker at each registration; a later one fences every earlier one (KIP-903).
+    /// The epoch of a broker's registration. A later epoch fences all earlier ones (KIP-903).
     BrokerEpoch(i64)
 }
 number! {
@@ -135,11 +135,11 @@ number! {
     ProducerEpoch(i16)
 }
 number! {
-    /// Counts the coordinators of one transactional id: the leader epoch of its partition of `__transaction_state`.
+    /// The epoch of a transaction coordinator, which is the leader epoch of its `__transaction_state` partition.
     CoordinatorEpoch(i32)
 }
 number! {
-    /// Numbers the replication conversations about one partition; data of an older one is dropped.
+    /// The generation of a partition's replication stream. Data from an older generation is dropped.
     StreamGeneration(u64)
 }
 uuid_id! {
@@ -155,11 +155,11 @@ uuid_id! {
     IncarnationId
 }
 uuid_id! {
-    /// Names one controller's claim to decide; entries decided under another claim have no effect.
+    /// The id of an active controller's claim. Entries decided under another claim have no effect.
     ClaimId
 }
 uuid_id! {
-    /// Tells one quorum's metadata log from another one that was founded under the same cluster id.
+    /// Distinguishes the metadata logs of quorums that were bootstrapped with the same cluster id.
     LineageId
 }
 
@@ -173,7 +173,7 @@ impl Offset {
         Self(self.0 + 1)
     }
 
-    /// How many offsets lie from `earlier` to `self`; `None` when `earlier` is later.
+    /// The number of offsets from `earlier` to `self`; `None` if `earlier` is greater.
     pub const fn distance_from(self, earlier: Self) -> Option<u64> {
         if self.0 >= earlier.0 {
             Some(self.0.wrapping_sub(earlier.0) as u64)
@@ -182,7 +182,7 @@ impl Offset {
         }
     }
 
-    /// This offset moved forward by `count` offsets, `None` where no such offset exists.
+    /// Adds `count` to this offset; `None` on overflow.
     pub const fn checked_add(self, count: i64) -> Option<Self> {
         match self.0.checked_add(count) {
             Some(sum) => Some(Self(sum)),
@@ -201,12 +201,12 @@ impl LeaderEpoch {
         Self(self.0 + 1)
     }
 
-    /// Kafka's wire form, in which −1 stands for "not known".
+    /// Converts from Kafka's wire form, in which −1 means unknown.
     pub const fn from_wire(epoch: i32) -> Option<Self> {
         if epoch < 0 { None } else { Some(Self(epoch)) }
     }
 
-    /// Kafka's wire form of an epoch that may not be known.
+    /// Converts to Kafka's wire form, in which −1 means unknown.
     pub fn to_wire(epoch: Option<Self>) -> i32 {
         epoch.map_or(-1, Self::get)
     }
@@ -223,7 +223,7 @@ impl PartitionEpoch {
     }
 }
 
-/// A partition, by the identity of its topic: what crosses every internal wire.
+/// A partition identified by its topic id, as in all internal messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TopicPartition {
     /// The topic's identity.
@@ -333,7 +333,7 @@ mod tests {
 
     #[test]
     fn ids_print_as_kafka_prints_them() {
-        // Kafka's Uuid(1, 2).toString() is documented by its own test as this text.
+        // This is the text that Kafka prints for `Uuid(0, 1)`.
         let id = TopicId(Uuid::from_u64_pair(0, 1));
         assert_eq!(id.to_string(), "AAAAAAAAAAAAAAAAAAAAAQ");
         assert_eq!("AAAAAAAAAAAAAAAAAAAAAQ".parse::<TopicId>(), Ok(id));

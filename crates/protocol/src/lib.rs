@@ -1,13 +1,12 @@
-//! The vocabulary that every other crate of Ottla speaks.
+//! The basic types and wire formats that every other Ottla crate uses.
 //!
-//! **Owns** the newtypes for ids, offsets and epochs ([`ids`]), validated topic names
-//! ([`TopicName`]), Kafka's error codes ([`ErrorCode`]), a zero-copy view of record batches v2
-//! ([`batch`]) with the walk over their records and the codecs ([`records`]), the guard before the Kafka decoder ([`guard`]), the generated gRPC types ([`grpc`])
-//! the greeting between nodes ([`hello`]) and the feature levels that this binary knows ([`features`]).
+//! **Owns** the newtypes for ids, offsets and epochs ([`ids`]), validated topic names ([`TopicName`]), Kafka's error
+//! codes ([`ErrorCode`]), a zero-copy view of record batches v2 ([`batch`]), record iteration and compression
+//! ([`records`]), request validation before the Kafka decoder ([`guard`]), the generated gRPC types ([`grpc`]), the
+//! handshake between nodes ([`hello`]) and the feature levels that this binary supports ([`features`]).
 //!
-//! **Never** opens a file or a socket, reads a clock, or knows what a broker or a controller is.
-//! Nothing here panics on bytes that came from outside: parsers return errors, and their memory is
-//! bounded by the bytes they were given.
+//! **Never** opens a file or a socket, reads a clock, or contains broker or controller logic. Nothing here panics on
+//! untrusted bytes: parsers return errors, and their memory use is bounded by the size of their input.
 
 pub mod batch;
 mod error_code;

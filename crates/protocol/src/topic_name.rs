@@ -1,14 +1,14 @@
-//! Topic names, validated once where they enter and safe to build a directory name from ever after.
+//! Topic names, which are validated once on entry and are then safe to use in directory names.
 
 use std::{fmt, sync::Arc};
 
 /// The longest topic name, in bytes; Kafka's limit, which keeps `name-partition` a valid file name.
 const MAX_LENGTH: usize = 249;
 
-/// Where consumer groups keep their members and offsets.
+/// The internal topic that stores consumer groups' members and offsets.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 
-/// Where transactions keep their state.
+/// The internal topic that stores the state of transactions.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 
 /// A topic name that obeys Kafka's rules: 1 to 249 of `[a-zA-Z0-9._-]`, and neither `.` nor `..`.
@@ -21,7 +21,7 @@ pub enum InvalidTopicName {
     /// The name has no characters.
     #[error("topic name is empty")]
     Empty,
-    /// The name would be a directory of its own.
+    /// The name is `.` or `..`, which are special directory names.
     #[error("topic name cannot be \".\" or \"..\"")]
     Dots,
     /// The name is longer than Kafka allows.
@@ -58,14 +58,14 @@ impl TopicName {
         &self.0
     }
 
-    /// Whether the cluster keeps its own state in this topic, as Kafka's brokers have it: clients read
-    /// such topics and never write or delete them by name.
+    /// Whether this is an internal topic, in which the cluster stores its own state. As in Kafka, clients may read it
+    /// but not produce to it.
     pub fn is_internal(&self) -> bool {
         matches!(&*self.0, CONSUMER_OFFSETS | TRANSACTION_STATE)
     }
 
-    /// Whether `self` and `other` give the same metric name: Kafka refuses a topic that differs
-    /// from an existing one only in `.` against `_`.
+    /// Whether `self` and `other` map to the same metric name. Kafka rejects a topic that differs from an existing one
+    /// only in `.` versus `_`.
     pub fn collides_with(&self, other: &Self) -> bool {
         let fold = |b: u8| if b == b'.' { b'_' } else { b };
         self.0.len() == other.0.len() && self.0.bytes().map(fold).eq(other.0.bytes().map(fold))

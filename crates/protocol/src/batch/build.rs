@@ -1,4 +1,4 @@
-//! Builds batches: the header around records, and the framing of each record.
+//! Builds record batches and encodes their records.
 
 use super::{HEADER_LEN, LENGTH_OVERHEAD, MAGIC, put_varint, renew_crc};
 use crate::{LeaderEpoch, Offset};
@@ -9,7 +9,7 @@ pub type KeyValue<'a> = (Option<&'a [u8]>, Option<&'a [u8]>);
 /// A header's key, and its value, which may be null.
 pub type HeaderField<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// What [`BatchBuilder`] puts in a header besides the records.
+/// Builds a batch from these header fields and its records.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchBuilder {
     /// Offset of the first record.
@@ -18,7 +18,7 @@ pub struct BatchBuilder {
     pub leader_epoch: LeaderEpoch,
     /// Attribute bits: compression, timestamp type, transactional, control.
     pub attributes: i16,
-    /// Milliseconds since 1970 of the first record.
+    /// The first record's timestamp, in milliseconds since 1970.
     pub base_timestamp: i64,
     /// Largest timestamp.
     pub max_timestamp: i64,
@@ -46,11 +46,11 @@ impl Default for BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// A batch around `records`, already framed (and compressed, if the attributes say so), of
-    /// which there are `count`, one an offset.
+    /// Builds a batch from `count` records with consecutive offsets. `records` must already be encoded, and compressed
+    /// if the attributes say so.
     ///
     /// # Panics
-    /// When `records` are 2 GiB or more: no caller's limit allows that.
+    /// When `records` is 2 GiB or larger, which no caller's limit allows.
     pub fn build(&self, records: &[u8], count: i32) -> Vec<u8> {
         let length =
             i32::try_from(HEADER_LEN - LENGTH_OVERHEAD + records.len()).expect("a batch is below 2 GiB");
@@ -84,7 +84,7 @@ impl BatchBuilder {
     }
 }
 
-/// Appends one framed record; the deltas are to the batch's base timestamp and base offset.
+/// Appends one encoded record. The deltas are relative to the batch's base timestamp and base offset.
 pub fn put_record<'a>(
     out: &mut Vec<u8>,
     timestamp_delta: i64,

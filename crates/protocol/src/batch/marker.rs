@@ -1,4 +1,4 @@
-//! Markers: the control records with which a coordinator ends a transaction in each of its partitions.
+//! Transaction markers: the control records with which a coordinator ends a transaction in each of its partitions.
 //!
 //! ```text
 //! attributes 0x30 (transactional, control), sequence −1, one record:
@@ -17,22 +17,22 @@ const COMMIT: i16 = 1;
 /// How a transaction ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionEnd {
-    /// Its records do not count.
+    /// The transaction is aborted.
     Abort,
-    /// Its records count from here on.
+    /// The transaction is committed.
     Commit,
 }
 
-/// By which protocol a producer and its coordinator handle a transaction.
+/// The transaction protocol that a producer and its coordinator use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionVersion {
     /// `transaction.version` 0 and 1: a producer keeps its epoch from one transaction to the next.
     V1,
-    /// `transaction.version` 2 (KIP-890): each end of a transaction raises the epoch.
+    /// `transaction.version` 2 (KIP-890): the epoch is bumped at the end of every transaction.
     V2,
 }
 
-/// What a marker says.
+/// The contents of a transaction marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndMarker {
     /// How the transaction ended.
@@ -62,8 +62,8 @@ impl EndMarker {
         builder.build_records(&[(Some(&key), Some(&value))])
     }
 
-    /// What the batch of `header` says; `None` where it ends no transaction: it holds data or another control
-    /// record, or compaction has emptied it.
+    /// Parses the marker in a batch. Returns `None` if the batch holds data or another kind of control record, or if
+    /// compaction has emptied it.
     pub fn of(header: &BatchHeader, batch: &[u8]) -> Option<Self> {
         let ends = header.is_control() && header.is_transactional() && header.record_count > 0;
         if !ends || header.compression() != Ok(Compression::None) {
@@ -91,7 +91,7 @@ fn key_and_value(mut record: &[u8]) -> Option<(&[u8], &[u8])> {
         Some((value, record))
     };
     let _length = number(0)?;
-    // Behind the record's attributes.
+    // Skip the record's attributes byte.
     let _timestamp_delta = number(1)?;
     let _offset_delta = number(0)?;
     let (key_len, rest) = number(0)?;

@@ -11,8 +11,9 @@ use tonic_prost::{ProstDecoder, ProstEncoder};
 
 use super::footprint::{Bounded, footprint};
 
-/// Bytes of memory that the elements of a request to `Records` may take, beside its own bytes: twelve times the
-/// largest message, of 4 MiB. The most records and headers that a request to produce may have take less.
+/// The memory limit for the decoded elements of a `Records` request, in addition to the request's own bytes. It is
+/// twelve times the maximum message size of 4 MiB, and more than a produce request with the maximum number of records
+/// and headers needs.
 pub const RECORDS_MEMORY: usize = 48 << 20;
 /// The memory limit for `Admin` requests: enough for the offsets of 100,000 partitions, or as many topic names.
 pub const ADMIN_MEMORY: usize = 8 << 20;
@@ -62,7 +63,7 @@ impl<U: Message + Default + Bounded> Decoder for BoundedDecoder<U> {
 
     fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         if let Some(bound) = U::BOUND {
-            // It was gathered in one piece.
+            // tonic buffers the whole message contiguously.
             let bytes = message.chunk();
             debug_assert_eq!(bytes.len(), message.remaining());
             let taken = footprint(bytes, U::PARTS);

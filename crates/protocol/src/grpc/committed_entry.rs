@@ -1,12 +1,12 @@
-//! An entry of the metadata log on its way to a broker.
+//! Decodes a metadata log entry that was sent to a broker.
 
 use prost::{DecodeError, Message};
 
 use super::v1::{CommittedEntry, MetadataEntry};
 
 impl CommittedEntry {
-    /// Its records; `None` for Raft's own entries. They travel as they lie in the log: the controller would else decode and
-    /// encode each entry once for every broker.
+    /// Decodes the entry's records; `None` for Raft's own entries. Entries are sent as stored, so that the controller
+    /// does not decode and encode each one for every broker.
     pub fn decoded(&self) -> Result<Option<MetadataEntry>, DecodeError> {
         self.entry.clone().map(MetadataEntry::decode).transpose()
     }

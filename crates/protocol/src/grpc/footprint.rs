@@ -1,38 +1,37 @@
-//! What a protobuf message will take in memory, told from its bytes before anything is decoded.
+//! Estimates a protobuf message's decoded size from its bytes, before decoding it.
 //!
-//! An empty element of a repeated field is two bytes on the wire and may be a hundred in memory. Everything
-//! else of a message is about as large as its bytes. So elements are counted, at any depth, in one pass that
-//! allocates nothing.
+//! An empty element of a repeated field takes two bytes on the wire, but may take a hundred in memory. All other fields
+//! are about as large decoded as encoded. So this module counts the elements at every depth, in one pass that allocates
+//! nothing.
 
-/// A message whose footprint can be told. Implemented for every message at build time.
+/// A message whose decoded size can be estimated. The build script implements it for every message.
 pub trait Bounded {
-    /// Bytes of memory that the elements of one such message may take; `None` where it comes from a node of
-    /// the cluster.
+    /// The memory limit for the message's elements, in bytes. `None` for messages that come from cluster nodes.
     const BOUND: Option<usize>;
-    /// The fields with elements, or with elements inside.
+    /// The fields that are repeated or contain repeated fields.
     const PARTS: &'static [Part];
 }
 
-/// A field that is repeated, or a message.
+/// A repeated field or a nested message.
 #[derive(Clone, Copy, Debug)]
 pub struct Part {
     /// The field's number.
     pub number: u32,
-    /// Bytes of memory that one element takes; 0 for a single message, which is a part of its own message.
+    /// The size of one element in memory. It is 0 for a singular message, which is stored inline in its parent.
     pub element: usize,
-    /// Whether one occurrence may hold many numbers.
+    /// Whether the field is packed, so that one occurrence may hold many numbers.
     pub packed: bool,
-    /// The same of the field's own message.
+    /// The parts of the field's message type.
     pub parts: &'static [Self],
 }
 
-/// Fields of one message that are [`Part`]s, at most.
+/// The maximum number of [`Part`]s in one message.
 const MOST_PARTS: usize = 16;
 
-/// Bytes of memory that the elements of `message` take once it is decoded, with the room that vectors have for
-/// more of them. Of bytes that are no message, what stands before the fault is counted, as it is decoded.
+/// The memory that the elements of `message` use once it is decoded, including spare vector capacity. For malformed
+/// input it counts the fields before the error, which the decoder also allocates.
 pub fn footprint(mut message: &[u8], parts: &[Part]) -> usize {
-    // A constant of the build: no message has more.
+    // The parts are generated at build time, so input cannot trigger this.
     assert!(
         parts.len() <= MOST_PARTS,
         "a message has more than {MOST_PARTS} parts"
@@ -45,8 +44,8 @@ pub fn footprint(mut message: &[u8], parts: &[Part]) -> usize {
         };
         let part = &parts[at];
         inside = inside.saturating_add(footprint(value, part.parts));
-        // A number takes a byte at least. Twice as many: a list that comes in pieces, in one message after the
-        // other, is one list in the end and has more room than they had each.
+        // A number takes at least one byte. Double the count, because a list that is split over repeated occurrences of
+        // a message is merged into one vector, whose capacity can exceed the sum of theirs.
         elements[at] += if part.packed { 2 * value.len().max(1) } else { 1 };
     }
     let own = parts.iter().zip(elements);
@@ -54,7 +53,7 @@ pub fn footprint(mut message: &[u8], parts: &[Part]) -> usize {
         .fold(inside, usize::saturating_add)
 }
 
-/// The capacity of a vector to which so many elements were added one by one.
+/// The capacity of a vector after `count` pushes.
 fn capacity(count: usize) -> usize {
     match count {
         0 => 0,
@@ -62,8 +61,8 @@ fn capacity(count: usize) -> usize {
     }
 }
 
-/// The next field's number, and its payload where it has a length. `None` at the end, and at bytes that are no
-/// field.
+/// Reads the next field's number, and its payload if it is length-delimited. Returns `None` at the end or on malformed
+/// input.
 fn next_field<'a>(rest: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
     let key = varint(rest)?;
     let number = (key >> 3) as u32;
@@ -80,8 +79,8 @@ fn next_field<'a>(rest: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
             let length = usize::try_from(varint(rest)?).ok()?;
             rest.split_off(..length)?
         }
-        // A group, which no message here has, is passed over by the decoder. Its fields are taken for the
-        // message's own: more is counted, never less.
+        // No message here has groups, and the decoder skips them. Counting a group's fields as the message's own can
+        // only overestimate.
         3 | 4 => &[],
         5 => {
             rest.split_off(..4)?;
@@ -117,7 +116,7 @@ mod tests {
         RecordHeader, ResetGroupOffsetsRequest, fetch_partition::Start,
     };
 
-    /// What the elements of a decoded message really take.
+    /// The memory that a decoded message's elements actually use.
     trait Taken: Message + Default + Bounded + std::fmt::Debug {
         fn taken(&self) -> usize;
     }
@@ -167,7 +166,7 @@ mod tests {
         footprint(bytes, M::PARTS)
     }
 
-    /// Whatever the bytes are: if they decode, no more is taken than was told.
+    /// Asserts that, if the bytes decode, the message uses no more memory than was estimated.
     fn holds_for<M: Taken>(bytes: &[u8]) -> Result<(), TestCaseError> {
         let told = told::<M>(bytes);
         if let Ok(message) = M::decode(Bytes::copy_from_slice(bytes)) {
@@ -204,7 +203,7 @@ mod tests {
         }
     }
 
-    /// Pieces of messages: fields of all kinds with lengths that fit, or do not.
+    /// Message fragments with fields of every wire type, whose lengths may be valid or invalid.
     fn pieces() -> impl Strategy<Value = Vec<u8>> {
         let piece = (0..12_u8, 0..8_u8, prop::collection::vec(any::<u8>(), 0..6));
         prop::collection::vec(piece, 0..40).prop_map(|pieces| {
@@ -229,7 +228,7 @@ mod tests {
         #[test]
         fn nor_do_fields_in_any_order(bytes in pieces()) {
             holds_for_all(&bytes)?;
-            // The same as records, as headers, and as a group that is not known.
+            // Nest the same bytes in fields 2 and 3, and in an unknown group.
             for prefix in [&[0x12][..], &[0x1a]] {
                 let mut inside = prefix.to_vec();
                 prost::encode_length_delimiter(bytes.len(), &mut inside).expect("a vector grows");
@@ -244,7 +243,7 @@ mod tests {
             let bytes = produced(&shape).encode_to_vec();
             let decoded = ProduceRequest::decode(&bytes[..]).expect("it was encoded");
             prop_assert_eq!(told::<ProduceRequest>(&bytes), decoded.taken());
-            // A message that breaks off has no more.
+            // A truncated message never has a larger estimate.
             for end in 0..bytes.len() {
                 prop_assert!(told::<ProduceRequest>(&bytes[..end]) <= decoded.taken());
             }

@@ -1,10 +1,10 @@
 //! Request validation errors.
 
-/// Why a request was refused before anything was decoded. Positions count bytes from the start of
-/// the header or of the body, whichever was being read.
+/// Why a request was rejected before decoding. Positions are byte offsets from the start of the header or the body,
+/// whichever was being read.
 ///
-/// Kafka closes the connection on any of these but for an `ApiVersions` request in a version that
-/// is not supported, which is answered (KIP-511).
+/// Kafka closes the connection on any of these errors, except that it responds to an `ApiVersions` request with an
+/// unsupported version (KIP-511).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GuardError {
     /// No API has this key.
@@ -15,69 +15,69 @@ pub enum GuardError {
     UnsupportedVersion {
         /// Key of the API.
         api_key: i16,
-        /// The version that was asked for.
+        /// The requested version.
         version: i16,
     },
     /// A field needs more bytes than are left.
     #[error("byte {at}: {needed} bytes needed, {left} are left")]
     Truncated {
-        /// Where the field begins.
+        /// The position of the field.
         at: usize,
-        /// Bytes it takes.
+        /// The number of bytes that it needs.
         needed: usize,
-        /// Bytes there are.
+        /// The number of bytes remaining.
         left: usize,
     },
     /// A length or count below −1 (which is null).
     #[error("byte {at}: impossible length {length}")]
     Length {
-        /// Where the length stands.
+        /// The position of the length.
         at: usize,
-        /// What it says.
+        /// The declared length.
         length: i32,
     },
-    /// Null where the schema allows none.
+    /// A non-nullable field is null.
     #[error("byte {at}: null in a field that cannot be null")]
     Null {
-        /// Where the field begins.
+        /// The position of the field.
         at: usize,
     },
     /// A varint that does not end after five bytes or exceeds 32 bits.
     #[error("byte {at}: varint overflow")]
     Varint {
-        /// Where it begins.
+        /// The position of the varint.
         at: usize,
     },
     /// A string that is not UTF-8.
     #[error("byte {at}: string is not UTF-8")]
     Utf8 {
-        /// Where its first character stands.
+        /// The position of the string's first byte.
         at: usize,
     },
     /// More elements than [`MAX_ELEMENTS`](super::MAX_ELEMENTS) in all arrays and tagged fields.
     #[error("byte {at}: more than {limit} elements in one request", limit = super::MAX_ELEMENTS)]
     TooManyElements {
-        /// Where the budget ran out.
+        /// The position at which the limit was exceeded.
         at: usize,
     },
     /// A tagged field that later versions define and this one does not.
     #[error("byte {at}: tag {tag} is not valid in this version")]
     Tag {
-        /// Where the tag stands.
+        /// The position of the tag.
         at: usize,
-        /// Its number.
+        /// The tag number.
         tag: u32,
     },
-    /// A known tagged field whose contents do not take the bytes it says.
+    /// A known tagged field whose contents do not match its declared size.
     #[error("byte {at}: tag {tag} says {size} bytes, its field takes {taken}")]
     TagSize {
-        /// Where the field's contents begin.
+        /// The position of the field's contents.
         at: usize,
-        /// Its number.
+        /// The tag number.
         tag: u32,
-        /// Bytes it says it has.
+        /// The declared size.
         size: usize,
-        /// Bytes it takes.
+        /// The actual size.
         taken: usize,
     },
 }

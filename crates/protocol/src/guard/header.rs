@@ -4,22 +4,22 @@ use kafka_protocol::messages::ApiKey;
 
 use super::{GuardError, walk::Walker};
 
-/// What stands before the body of every request.
+/// The header of a Kafka request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader {
     /// The API that is called.
     pub api_key: ApiKey,
-    /// In which version. Not checked: [`check_body`](super::check_body) refuses what it does not
-    /// know, and an unknown version of `ApiVersions` wants an answer.
+    /// The API version, which is not validated here. [`check_body`](super::check_body) rejects unknown versions, and an
+    /// unknown version of `ApiVersions` still needs a response.
     pub api_version: i16,
-    /// What the response must carry.
+    /// The id that the response must echo.
     pub correlation_id: i32,
-    /// The client's name for itself. What is not UTF-8 in it is replaced, as Kafka does.
+    /// The client id. Invalid UTF-8 is replaced, as in Kafka.
     pub client_id: Option<String>,
 }
 
-/// Reads the header at the front of a request frame (without its length prefix): the header and
-/// the bytes it takes, which is where the body begins.
+/// Parses the header of a request frame without its length prefix. Returns the header and its size, which is the
+/// position of the body.
 pub fn parse_header(frame: &[u8]) -> Result<(RequestHeader, usize), GuardError> {
     let mut walker = Walker::new(frame);
     let key = i16::from_be_bytes(walker.array()?);

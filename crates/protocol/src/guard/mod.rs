@@ -1,19 +1,18 @@
-//! What stands between a client's bytes and the `kafka-protocol` decoder.
+//! Validates a client's request before it reaches the `kafka-protocol` decoder.
 //!
-//! The decoder trusts its input: it reserves memory for as many array elements as a frame *claims*
-//! to have, and its header decoder panics on a short frame. The guard walks a request first, by a
-//! schema of every (API, version) that the broker may serve, and checks each length, count and
-//! tagged field against the bytes that are there, without a single allocation. For what it accepts:
+//! The decoder trusts its input: it reserves memory for as many array elements as a frame *claims* to have, and its
+//! header decoder panics on a short frame. The guard therefore walks each request first, using a schema for every API
+//! version that the broker may serve. It checks each length, count and tagged field against the available bytes,
+//! without allocating. For every request that it accepts:
 //!
-//! * decoding succeeds, and consumes what the guard walked over;
-//! * every count is that of elements which are really there, and there are at most
-//!   [`MAX_ELEMENTS`] of those that cost more memory decoded than on the wire.
+//! - decoding succeeds, and consumes the same bytes as the guard;
+//! - every count matches elements that are present, and at most [`MAX_ELEMENTS`] of them are larger decoded than on the
+//!   wire.
 //!
-//! The guard does not decide which versions are advertised: that is the broker's. It refuses what
-//! it has no schema for.
+//! The broker decides which versions are advertised. The guard only rejects versions that have no schema.
 //!
-//! Schemas follow Kafka's message definitions (`clients/src/main/resources/common/message`) for
-//! the versions that `kafka-protocol` knows; the tests hold them against its decoder byte by byte.
+//! The schemas follow Kafka's message definitions (`clients/src/main/resources/common/message`) for the versions that
+//! `kafka-protocol` supports. The tests compare them with its decoder byte by byte.
 
 mod error;
 mod header;
@@ -40,8 +39,7 @@ pub fn check_body(api: ApiKey, version: i16, body: &[u8]) -> Result<(), GuardErr
     }
 }
 
-/// The versions of `api` that [`check_body`] has a schema for, both ends included; `None` where it
-/// knows none.
+/// The inclusive range of versions of `api` that [`check_body`] has a schema for; `None` if it has none.
 pub fn versions(api: ApiKey) -> Option<(i16, i16)> {
     tables::find(api).map(|schema| (schema.min, schema.max))
 }

@@ -1,16 +1,16 @@
-//! The language in which the request schemas are written.
+//! The types and helpers with which request schemas are written.
 
 use std::ops::RangeInclusive;
 
 use kafka_protocol::messages::ApiKey;
 
-/// A version that no API reaches: "never flexible", "not removed so far".
+/// A version that no API reaches. It means "never flexible" or "not removed yet".
 pub(super) const NEVER: i16 = i16::MAX;
 
 /// A request's schema in all its versions.
 #[derive(Debug)]
 pub(super) struct Api {
-    /// Which API.
+    /// The API key.
     pub(super) key: ApiKey,
     /// Oldest version with a schema.
     pub(super) min: i16,
@@ -51,35 +51,35 @@ pub(super) struct Field {
     pub(super) from: i16,
     /// Last version that has it.
     pub(super) to: i16,
-    /// Its number, when it stands in the tagged section.
+    /// The tag number, if it is a tagged field.
     pub(super) tag: Option<u32>,
-    /// What it is.
+    /// The field's type.
     pub(super) kind: Kind,
 }
 
-/// What a field is made of.
+/// The wire type of a field.
 #[derive(Debug)]
 pub(super) enum Kind {
-    /// This many bytes: integers, booleans, UUIDs.
+    /// A fixed number of bytes, as for integers, booleans and UUIDs.
     Fixed(usize),
     /// A string.
     Str(Nullable),
     /// Bytes.
     Bytes(Nullable),
-    /// A count and so many elements.
+    /// A count followed by that many elements.
     Array(Nullable, &'static Self),
-    /// Fields one after the other and, in flexible versions, a tagged section.
+    /// A sequence of fields followed, in flexible versions, by a tagged section.
     Struct(&'static [Field]),
-    /// A byte that is 1 before a struct that is there, and another value when it is null.
+    /// A nullable struct. Its first byte is 1 if the struct is present, and any other value for null.
     OptionalStruct(&'static [Field]),
 }
 
 /// Whether a length of −1 (0 in compact form) is allowed and means null.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Nullable {
-    /// It is.
+    /// Null is allowed.
     Yes,
-    /// It is not.
+    /// Null is not allowed.
     No,
 }
 

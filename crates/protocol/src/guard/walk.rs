@@ -5,18 +5,16 @@ use super::{
     schema::{Api, Field, Kind, Nullable},
 };
 
-/// Elements that all arrays of one request may have together, those of fixed size apart (decoded
-/// they take no more memory than on the wire). An unknown tagged field counts as
-/// four of them. A decoded element takes at most 128 bytes, so that one request decodes into some
-/// 32 MB beside its frame.
+/// The maximum number of elements in all arrays of one request. Fixed-size elements are not counted, because they are
+/// no larger decoded than on the wire. An unknown tagged field counts as four elements. A decoded element takes at most
+/// 128 bytes, so one request decodes into about 32 MB in addition to its frame.
 pub const MAX_ELEMENTS: usize = 1 << 18;
 
-/// What an unknown tagged field costs in elements: the first one of a struct makes the decoder
-/// allocate a map node of eleven entries.
+/// The cost of an unknown tagged field, in elements. A struct's first such field makes the decoder allocate a map node
+/// with eleven entries.
 const TAG_COST: usize = 4;
 
-/// Checks that `body` begins with one request by `api`'s schema in `version`, which it has, and
-/// tells the bytes it takes.
+/// Checks that `body` starts with a valid request, and returns its size. `api` must have a schema for `version`.
 pub(super) fn check(api: &Api, version: i16, body: &[u8]) -> Result<usize, GuardError> {
     let mut walker = Walker::new(body);
     let dialect = Dialect {
@@ -27,7 +25,7 @@ pub(super) fn check(api: &Api, version: i16, body: &[u8]) -> Result<usize, Guard
     Ok(walker.at())
 }
 
-/// What of the version decides how a field is read.
+/// The properties of the request's version that determine how fields are read.
 #[derive(Clone, Copy)]
 struct Dialect {
     version: i16,
@@ -51,7 +49,7 @@ impl<'a> Walker<'a> {
         }
     }
 
-    /// Bytes walked over.
+    /// The number of bytes consumed.
     pub(super) fn at(&self) -> usize {
         self.at
     }
@@ -114,7 +112,7 @@ impl<'a> Walker<'a> {
         Err(GuardError::Varint { at })
     }
 
-    /// A compact length or count: one more than it is, 0 for null.
+    /// Reads a compact length or count, which is encoded as the value plus one, or 0 for null.
     fn compact_length(&mut self) -> Result<Option<usize>, GuardError> {
         Ok(self.unsigned_varint()?.checked_sub(1).map(|n| n as usize))
     }
@@ -224,8 +222,8 @@ impl<'a> Walker<'a> {
         Ok(())
     }
 
-    /// The tagged section at the end of a struct. A known tag's contents must take exactly the
-    /// bytes it says: the decoder does not look at that size, and would go on elsewhere than we.
+    /// Checks the tagged section at the end of a struct. A known tag's contents must match its declared size, because
+    /// the decoder ignores that size and would otherwise continue at a different position.
     fn tags(&mut self, fields: &[Field], dialect: Dialect) -> Result<(), GuardError> {
         for _ in 0..self.unsigned_varint()? {
             let tag_at = self.at;
@@ -249,7 +247,7 @@ impl<'a> Walker<'a> {
         Ok(())
     }
 
-    /// A tagged section of which nothing is known, as in a request header.
+    /// Skips a tagged section that has no known tags, as in a request header.
     pub(super) fn unknown_tags(&mut self) -> Result<(), GuardError> {
         for _ in 0..self.unsigned_varint()? {
             self.spend(TAG_COST)?;

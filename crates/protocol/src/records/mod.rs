@@ -1,10 +1,10 @@
-//! The inside of record batches: opened and compressed within bounds, walked, searched by time.
+//! The records inside a batch: bounded decompression, recompression, iteration and search by timestamp.
 //!
-//! Records are walked, never decoded: keys, values and headers are passed over or kept as the bytes
-//! they are, and recompression moves them as they are, so that headers with repeated keys and
-//! whatever else clients write survive to the byte. Uncompressed records are walked in place.
+//! Records are never decoded. Keys, values and headers are skipped or kept as raw bytes, and recompression copies them
+//! unchanged, so everything that a client writes is preserved exactly, including repeated header keys. Uncompressed
+//! records are read in place.
 //!
-//! All of this is CPU work on memory: callers with large batches keep it off async workers.
+//! All of this is CPU-bound, so callers should process large batches outside the async workers.
 
 mod open;
 mod plain;

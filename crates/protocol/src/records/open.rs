@@ -32,8 +32,8 @@ impl Default for OpenBounds {
 }
 
 impl OpenBounds {
-    /// For batches that lie in the log: they were accepted once, and may have been compressed
-    /// better since.
+    /// The limits for batches that are already in the log. There is no ratio limit, because they were accepted once and
+    /// may since have been recompressed to a smaller size.
     pub const STORED: Self = Self {
         floor: 256 << 20,
         ratio: 0,
@@ -48,7 +48,7 @@ impl OpenBounds {
     }
 }
 
-/// Inside an [`io::Error`]: the bound was reached.
+/// The payload of the [`io::Error`] that reports that the size limit was exceeded.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("more than {limit} bytes decompressed")]
 pub(super) struct TooMuchOutput {
@@ -78,10 +78,10 @@ impl<R: Read> Read for Bounded<R> {
 /// Bytes decompressed at a time.
 pub(super) const CHUNK: usize = 32 << 10;
 
-/// What `records` were before `compression`, as a bounded stream.
+/// Decompresses `records` as a stream that is limited by `bounds`.
 ///
-/// Records that are not compressed are yielded as they are, whatever the bounds. A stream of bytes that it
-/// owns may be kept, and go on elsewhere.
+/// Uncompressed records are yielded unchanged, and `bounds` does not apply. If `records` is owned, the stream can be
+/// stored and resumed on another thread.
 pub fn open<'a>(
     compression: Compression,
     records: impl AsRef<[u8]> + Send + 'a,
@@ -99,7 +99,7 @@ pub fn open<'a>(
     Ok(BufReader::with_capacity(CHUNK, bounded))
 }
 
-/// Lets `inner` yield `limit` bytes and no more.
+/// Wraps `inner` so that it fails after `limit` bytes.
 pub(super) fn bound<'a>(inner: impl Read + Send + 'a, limit: u64) -> Box<dyn Read + Send + 'a> {
     Box::new(Bounded {
         inner,

@@ -1,9 +1,9 @@
-//! Compressed records that some clients read and others do not.
+//! Detects and reads compressed records that only some Kafka clients can decompress.
 //!
-//! The codecs' formats allow more than what Kafka's clients write. Java's consumer fails at every poll on LZ4 frames
-//! of linked blocks (the C library's default), on legacy frames and on those without an end mark; it passes over a
-//! wrong checksum of the content, bytes after a gzip member and headers between Snappy's blocks, on which others
-//! fail. What is not [plain](is_plain) is therefore compressed anew before it is kept.
+//! The compression formats allow more than Kafka's clients write. The Java consumer fails on every poll for LZ4 frames
+//! with linked blocks (the C library's default), legacy frames, and frames without an end mark. It tolerates a wrong
+//! content checksum, bytes after a gzip member, and headers between Snappy blocks, on which other clients fail. A batch
+//! that is not [plain](is_plain) is therefore recompressed before it is stored.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
@@ -14,8 +14,8 @@ use super::{
     snappy,
 };
 
-/// Whether the frame around `records` is one that every stock client reads, as far as that can be told without
-/// opening it. For gzip and Zstandard, opening it tells.
+/// Whether every standard client can read the framing of `records`, as far as can be checked without decompressing. For
+/// gzip and Zstandard, only decompression finds such problems.
 pub fn is_plain(compression: Compression, records: &[u8]) -> bool {
     match compression {
         Compression::None | Compression::Gzip | Compression::Zstd => true,
@@ -24,7 +24,8 @@ pub fn is_plain(compression: Compression, records: &[u8]) -> bool {
     }
 }
 
-/// One frame of independent blocks, with its end mark, and nothing after it. `None`: it is cut off.
+/// Whether `frame` is a single frame with independent blocks, an end mark and no trailing bytes. `None` if it is
+/// truncated.
 fn is_plain_lz4(frame: &[u8]) -> Option<bool> {
     const MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();
     /// Version 1, independent blocks, no dictionary, no reserved bit.
@@ -41,7 +42,7 @@ fn is_plain_lz4(frame: &[u8]) -> Option<bool> {
         return Some(false);
     }
     let with = |flag: u8, bytes: usize| if flags & flag == 0 { 0 } else { bytes };
-    // Flags, block size, perhaps the content's size, and the header's checksum.
+    // Skip the flags, the block size, the optional content size and the header checksum.
     let mut rest = rest.get(3 + with(CONTENT_SIZE, 8)..)?;
     loop {
         let (length, blocks) = rest.split_first_chunk::<4>()?;
@@ -53,7 +54,7 @@ fn is_plain_lz4(frame: &[u8]) -> Option<bool> {
     }
 }
 
-/// Opens what is not plain, as the most lenient of the stock clients does.
+/// Decompresses records that are not plain, like the most lenient standard client.
 pub fn open_odd<'a>(
     compression: Compression,
     records: &'a [u8],
@@ -73,7 +74,7 @@ pub fn open_odd<'a>(
     Ok(BufReader::with_capacity(CHUNK, odd))
 }
 
-/// The members of a gzip stream, up to the first bytes that begin none.
+/// Reads the members of a gzip stream, and stops at the first bytes that do not start a member.
 struct GzipMembers<'a>(flate2::bufread::GzDecoder<&'a [u8]>);
 
 impl<'a> GzipMembers<'a> {
@@ -95,7 +96,7 @@ impl Read for GzipMembers<'_> {
     }
 }
 
-/// The content of an LZ4 frame, whatever its header says about size and checksum of the whole. `None`: it is over.
+/// Reads the first LZ4 frame, ignoring a wrong content size or content checksum. Holds `None` after the frame ends.
 struct FirstFrame<R: Read>(Option<lz4_flex::frame::FrameDecoder<R>>);
 
 impl<R: BufRead> Read for FirstFrame<R> {

@@ -6,7 +6,7 @@ use super::snappy;
 use crate::batch::{self, Compression, DELETE_HORIZON_BIT, HEADER_LEN, LENGTH_OVERHEAD};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
-/// What a batch is to be compressed with.
+/// The codec and level with which to compress a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Target {
     /// The codec.
@@ -27,7 +27,7 @@ impl From<Compression> for Target {
 /// Zstandard's own default level, which Kafka's `compression.zstd.level` has too.
 const ZSTD_LEVEL: i32 = 3;
 
-/// Where the attributes' low byte stands in a batch.
+/// The position of the attributes' low byte in a batch.
 const ATTRIBUTES_LOW_AT: usize = 22;
 
 /// Why a batch could not be recompressed.
@@ -39,10 +39,11 @@ pub enum RecompressError {
     Open(io::Error),
 }
 
-/// A batch with the header of `original` (but for compression, length and checksum) around what
-/// `opened` yields, compressed with `target`, of at most `limit` bytes. It has no
-/// [delete horizon](batch::BatchHeader::delete_horizon): compaction, which alone gives it one, says so
-/// afterwards, and what a client claims goes here, as in Kafka.
+/// Builds a batch of at most `limit` bytes by compressing the records from `opened` with `target`. It keeps the header
+/// of `original`, except for the compression, length and checksum.
+///
+/// The [delete horizon](batch::BatchHeader::delete_horizon) flag is cleared. Only compaction may set it, and does so
+/// afterwards. A flag that a client set is dropped, as in Kafka.
 pub fn recompress(
     original: &[u8],
     mut opened: impl Read,
@@ -70,7 +71,7 @@ pub fn recompress(
             compress_high(&mut opened, &mut out, target.level.unwrap_or_default())
         }
         Compression::Lz4 => {
-            // What Kafka's own clients write, and the only block size that some of them read.
+            // Kafka's own clients write this block size, and some of them can read no other.
             let info = FrameInfo::new()
                 .block_size(BlockSize::Max64KB)
                 .block_mode(BlockMode::Independent);
@@ -101,9 +102,9 @@ pub fn recompress(
     Ok(bytes)
 }
 
-/// LZ4's high compressor, in frames like those of the fast one.
+/// Compresses with LZ4's high-compression mode, in the same frame format as the fast mode.
 fn compress_high(opened: &mut impl Read, out: &mut LimitedVec, level: i32) -> io::Result<()> {
-    /// Below it the library takes its fast compressor.
+    /// Below this level the library uses its fast compressor.
     const LOWEST: u32 = 3;
     let mut encoder = lz4::EncoderBuilder::new()
         .block_size(lz4::BlockSize::Max64KB)

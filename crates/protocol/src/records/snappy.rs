@@ -5,26 +5,26 @@
 //!   | per block: length i32, raw Snappy block
 //! ```
 //!
-//! As for snappy-java, a header may come again between blocks: streams written one after the other are one. A rest
-//! of less than four bytes is no block.
+//! As in snappy-java, the header may repeat between blocks, so concatenated streams are read as one. Fewer than four
+//! trailing bytes are ignored.
 
 use std::io::{self, Read, Write};
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const HEADER_LEN: usize = 16;
-/// Bytes of a block's length.
+/// The size of a block's length prefix.
 const LENGTH_LEN: usize = 4;
 const VERSION: i32 = 1;
 /// Bytes in a block that we write; the size that snappy-java uses.
 const BLOCK: usize = 32 << 10;
-/// A Snappy element of three bytes copies at most 64: more cannot come out of a block.
+/// The maximum compression ratio. A three-byte Snappy element copies at most 64 bytes.
 const MAX_RATIO: usize = 22;
 
 fn damaged(what: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-/// Whether `bytes` are one raw block, or one stream of whole blocks: clients other than Java's read no more.
+/// Whether `bytes` is one raw block or a single stream of complete blocks. Only the Java client reads anything else.
 pub(super) fn is_one_stream(bytes: &[u8]) -> bool {
     if bytes.len() < HEADER_LEN || !bytes.starts_with(&MAGIC) {
         return true;
@@ -43,7 +43,7 @@ pub(super) fn is_one_stream(bytes: &[u8]) -> bool {
 /// Reads either form, block by block.
 pub(super) struct Reader<B> {
     bytes: B,
-    /// Where the blocks begin that are still to be opened.
+    /// The position of the first block that is not decompressed yet.
     rest: usize,
     framed: bool,
     block: Vec<u8>,
@@ -64,8 +64,8 @@ impl<B: AsRef<[u8]>> Reader<B> {
         }
     }
 
-    /// Opens the next block. What a block says it opens to is believed only as far as its
-    /// compressed bytes can reach.
+    /// Decompresses the next block. Its declared size is rejected if it exceeds what the compressed bytes could
+    /// produce.
     fn open_block(&mut self) -> io::Result<()> {
         let bytes = self.bytes.as_ref();
         let mut blocks = &bytes[self.rest..];
@@ -154,7 +154,7 @@ impl<W: Write> Writer<W> {
         Ok(())
     }
 
-    /// Writes what is pending and gives the sink back.
+    /// Writes the pending block and returns the inner writer.
     pub(super) fn finish(mut self) -> io::Result<W> {
         self.write_block()?;
         Ok(self.inner)
@@ -171,7 +171,7 @@ impl<W: Write> Write for Writer<W> {
         Ok(taken)
     }
 
-    /// Blocks end where they are full, not where somebody flushes.
+    /// Flushes only the inner writer. A block ends when it is full.
     fn flush(&mut self) -> io::Result<()> {
         self.inner.flush()
     }

@@ -17,10 +17,10 @@ pub enum SearchError {
     /// The header cannot be read.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// Nor the records.
+    /// A record cannot be read.
     #[error("record {index} of the batch: {what}")]
     Malformed {
-        /// How many records came before.
+        /// The record's index in the batch.
         index: i32,
         /// What is wrong.
         what: Malformed,
@@ -28,17 +28,16 @@ pub enum SearchError {
     /// The batch decompresses to more than is ever accepted.
     #[error("the batch decompresses to more than {limit} bytes")]
     OpensTooLarge {
-        /// Bytes that were allowed.
+        /// The limit in bytes.
         limit: u64,
     },
 }
 
-/// The first record of `batch` (one whole batch, as it rests in the log) at `from` or later whose
-/// timestamp is at least `timestamp` (ms since 1970): its timestamp and offset. `None` where the
-/// batch has none.
+/// Finds the first record at or after offset `from` whose timestamp is at least `timestamp` (ms since 1970). `batch` is
+/// one whole batch from the log. Returns the record's timestamp and offset, or `None` if there is no such record.
 ///
-/// With the batch's own max timestamp this finds the first record that has it, as ListOffsets'
-/// "max timestamp" asks.
+/// Passing the batch's max timestamp finds the first record with that timestamp, as a ListOffsets request for the max
+/// timestamp requires.
 pub fn first_at_or_after(
     batch: &[u8],
     timestamp: i64,
@@ -57,8 +56,8 @@ pub fn first_at_or_after(
     })
 }
 
-/// The largest timestamp (ms since 1970) of the records of `batch`, as for [`first_at_or_after`], that have
-/// the offset `from` or a later one. `None` where there is no such record.
+/// The largest timestamp (ms since 1970) among the records at or after offset `from`, or `None` if there are none.
+/// `batch` is as for [`first_at_or_after`].
 pub fn largest_timestamp(batch: &[u8], from: Offset) -> Result<Option<i64>, SearchError> {
     let header = BatchHeader::parse(batch)?;
     let mut largest = None;

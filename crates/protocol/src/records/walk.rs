@@ -1,4 +1,4 @@
-//! Walks the records of a batch without decoding them, passing over their bytes or keeping them.
+//! Iterates over the records of a batch without decoding them, either skipping or keeping their bytes.
 //!
 //! ```text
 //! length varint | attributes i8 | timestamp delta varlong | offset delta varint
@@ -11,7 +11,7 @@ use std::io::{self, BufRead};
 use super::open::TooMuchOutput;
 use crate::batch::{BatchHeader, HeaderField, get_varint, put_varint};
 
-/// How the offsets of a batch's records must go.
+/// The required order of a batch's offset deltas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deltas {
     /// 0, 1, 2, … as a producer writes them.
@@ -20,7 +20,7 @@ pub enum Deltas {
     Ascending,
 }
 
-/// What is wrong with the inside of a batch.
+/// Why a batch's records are malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// The batch ends before its records do.
@@ -32,16 +32,16 @@ pub enum Malformed {
     /// A varint that does not end or does not fit its type.
     #[error("varint overflow")]
     Varint,
-    /// A length below what is possible.
+    /// A length is out of range.
     #[error("impossible length {0}")]
     Length(i64),
-    /// The fields of a record take other bytes than it says it has.
+    /// A record's fields do not match its declared length.
     #[error("its fields take more or fewer bytes than its length says")]
     Extent,
     /// An offset out of order.
     #[error("offset delta {0} is out of order")]
     OffsetDelta(i32),
-    /// What the codec could not open.
+    /// Decompression failed.
     #[error("the compressed data are damaged")]
     Compressed,
 }
@@ -49,19 +49,19 @@ pub enum Malformed {
 /// Why a walk ended early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WalkError {
-    /// The records are not what they should be.
+    /// The records are malformed.
     #[error(transparent)]
     Malformed(Malformed),
-    /// The batch opens to more bytes than allowed.
+    /// The batch decompresses to more bytes than allowed.
     #[error("the batch decompresses to more than {limit} bytes")]
     TooMuchOutput {
-        /// What was allowed.
+        /// The limit in bytes.
         limit: u64,
     },
-    /// A record is larger than the walk takes.
+    /// A record exceeds the walk's size limit.
     #[error("a record takes more than {limit} bytes")]
     RecordTooLarge {
-        /// What it takes.
+        /// The limit in bytes.
         limit: u64,
     },
 }
@@ -73,7 +73,7 @@ impl From<Malformed> for WalkError {
 }
 
 impl From<io::Error> for WalkError {
-    /// Nothing here reads from a device: what fails is the codec, or our own bound.
+    /// The input is in memory, so an I/O error comes from either the codec or the size limit.
     fn from(error: io::Error) -> Self {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(&TooMuchOutput { limit }) => Self::TooMuchOutput { limit },
@@ -82,7 +82,7 @@ impl From<io::Error> for WalkError {
     }
 }
 
-/// Where something lies within a record's bytes, its length in front included.
+/// A byte range within a record, measured from the start of the record's length prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     start: usize,
@@ -102,37 +102,37 @@ impl Span {
         Self::new(self.start as u64 + prefix, self.len as u64)
     }
 
-    /// These bytes of `record`, which the same walk kept.
+    /// Slices this range from `record`, which must be the record that the span came from.
     ///
     /// # Panics
-    /// When `record` is another one, or the walk kept nothing.
+    /// When `record` is too short, such as when the walk does not keep records.
     pub fn of(self, record: &[u8]) -> &[u8] {
         &record[self.start..self.start + self.len]
     }
 
-    /// How many bytes.
+    /// The length in bytes.
     pub fn len(self) -> usize {
         self.len
     }
 
-    /// Whether there are none.
+    /// Whether the range is empty.
     pub fn is_empty(self) -> bool {
         self.len == 0
     }
 }
 
-/// What is looked at in a record.
+/// A record's offset and timestamp, and the positions of its fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordView {
     /// Offset relative to the batch's base offset.
     pub offset_delta: i32,
     /// Milliseconds since 1970 by the producer's clock, −1 for none.
     pub timestamp: i64,
-    /// Where the key is, if there is one.
+    /// The position of the key, unless it is null.
     pub key: Option<Span>,
-    /// Where the value is, if there is one: a record without is a tombstone.
+    /// The position of the value. It is `None` for a tombstone.
     pub value: Option<Span>,
-    /// Where the headers are, behind their count.
+    /// The position of the headers, after their count.
     headers: Span,
     header_count: i32,
 }
@@ -140,15 +140,15 @@ pub struct RecordView {
 impl RecordView {
     /// How many headers the record has.
     pub fn header_count(&self) -> usize {
-        // The walk has seen so many.
+        // The walk has validated that the count is not negative.
         self.header_count as usize
     }
 
-    /// The record's headers, in their order; `record` is what the same walk kept.
+    /// The record's headers, in order. `record` must be the bytes that the walk kept for this record.
     pub fn headers<'a>(&self, record: &'a [u8]) -> Vec<HeaderField<'a>> {
         let mut rest = self.headers.of(record);
-        // The walk has seen to the framing; were it not so, the rest would be left out. Only a value's
-        // length can be negative: null.
+        // The walk has validated the framing; on invalid bytes, the remaining headers would be omitted. Only a value's
+        // length can be negative, which means null.
         let mut part = || {
             let (length, taken) = get_varint(rest)?;
             let part = match usize::try_from(length) {
@@ -163,14 +163,14 @@ impl RecordView {
             .collect()
     }
 
-    /// The keys of the record's headers; `record` is what the same walk kept.
+    /// The keys of the record's headers. `record` must be the bytes that the walk kept for this record.
     pub fn header_keys<'a>(&self, record: &'a [u8]) -> Vec<&'a [u8]> {
         self.headers(record).into_iter().map(|(key, _)| key).collect()
     }
 }
 
-/// Appends `record`, as a walk kept it, with another timestamp delta; every other byte but the length
-/// stays. `None`: the bytes are no record.
+/// Appends `record`, as kept by a walk, with a new timestamp delta. Only that delta and the length change. Returns
+/// `None` if the bytes are not a record.
 #[must_use]
 pub fn put_with_timestamp_delta(out: &mut Vec<u8>, record: &[u8], delta: i64) -> Option<()> {
     let (_, length) = get_varint(record)?;
@@ -185,7 +185,7 @@ pub fn put_with_timestamp_delta(out: &mut Vec<u8>, record: &[u8], delta: i64) ->
     Some(())
 }
 
-/// A walk over the (opened) records of one batch.
+/// An iterator over the decompressed records of one batch.
 #[derive(Debug)]
 pub struct RecordWalk<R> {
     input: R,
@@ -193,12 +193,12 @@ pub struct RecordWalk<R> {
     base_timestamp: i64,
     last_offset_delta: i32,
     record_count: i32,
-    /// Records walked so far: the index of the next, or of the one at fault.
+    /// The number of records read, which is the index of the next or the invalid record.
     index: i32,
     previous_delta: i32,
-    /// The record walked last, where records are kept.
+    /// The bytes of the last record read, if the walk keeps records.
     kept: Option<Vec<u8>>,
-    /// Bytes of the largest record that is taken.
+    /// The maximum record size in bytes.
     record_limit: u64,
 }
 
@@ -207,7 +207,7 @@ pub struct RecordWalk<R> {
     reason = "a call for each varint costs more than the rest of a small record"
 )]
 impl<R: BufRead> RecordWalk<R> {
-    /// Starts before the first record; `input` yields the batch's records, opened.
+    /// Starts before the first record. `input` yields the batch's decompressed records.
     pub fn new(input: R, header: &BatchHeader, deltas: Deltas) -> Self {
         Self {
             input,
@@ -222,9 +222,8 @@ impl<R: BufRead> RecordWalk<R> {
         }
     }
 
-    /// Like [`RecordWalk::new`], keeping the bytes of the record walked last for
-    /// [`RecordWalk::record`]. Memory grows with what is really there, to the size of the largest
-    /// record.
+    /// Like [`RecordWalk::new`], but keeps the bytes of the last record for [`RecordWalk::record`]. The buffer grows
+    /// with the bytes actually read, up to the size of the largest record.
     pub fn keeping(input: R, header: &BatchHeader, deltas: Deltas) -> Self {
         Self {
             kept: Some(Vec::new()),
@@ -232,7 +231,7 @@ impl<R: BufRead> RecordWalk<R> {
         }
     }
 
-    /// Refuses a record of more than `bytes` bytes, before anything of it is kept.
+    /// Makes the walk reject a record larger than `bytes` before buffering its contents.
     #[must_use]
     pub fn with_records_of(self, bytes: u64) -> Self {
         Self {
@@ -241,7 +240,7 @@ impl<R: BufRead> RecordWalk<R> {
         }
     }
 
-    /// The bytes of the record walked last, its length in front; empty where nothing is kept.
+    /// The bytes of the last record read, including its length prefix. Empty if the walk does not keep records.
     pub fn record(&self) -> &[u8] {
         self.kept.as_deref().unwrap_or_default()
     }
@@ -251,7 +250,7 @@ impl<R: BufRead> RecordWalk<R> {
         self.index
     }
 
-    /// The next record; `None` after the last, when nothing follows it.
+    /// Reads the next record. Returns `None` after the last one, or an error if bytes follow it.
     pub fn next_record(&mut self) -> Result<Option<RecordView>, WalkError> {
         if self.index >= self.record_count {
             return if self.input.fill_buf()?.is_empty() {
@@ -307,7 +306,7 @@ impl<R: BufRead> RecordWalk<R> {
         }))
     }
 
-    /// Skips a nullable field after its length; where it lies behind the record's length, `None` for
+    /// Skips a length-prefixed nullable field. Returns its position after the record's length prefix, or `None` for
     /// null.
     #[inline(always)]
     fn sized(&mut self, at_most: u64, taken: &mut u64) -> Result<Option<Span>, WalkError> {
@@ -345,7 +344,7 @@ impl<R: BufRead> RecordWalk<R> {
 
     #[inline(always)]
     fn unsigned_varint(&mut self, bits: u32, taken: &mut u64) -> Result<u64, WalkError> {
-        // Nearly all have one or two bytes, and lie in the buffer.
+        // Fast path: nearly all varints have one or two bytes and are already buffered.
         let (value, bytes) = match *self.input.fill_buf()? {
             [low @ ..0x80, ..] => (u64::from(low), 1),
             [low, high @ ..0x80, ..] => (u64::from(low & 0x7f) | u64::from(high) << 7, 2),
@@ -380,13 +379,13 @@ impl<R: BufRead> RecordWalk<R> {
         Err(Malformed::Varint.into())
     }
 
-    /// Moves on by bytes that are in the buffer.
+    /// Consumes bytes that are already buffered.
     #[inline(always)]
     fn consume(&mut self, bytes: usize) {
         if let Some(kept) = &mut self.kept
             && let Ok(there) = self.input.fill_buf()
         {
-            // What is in the buffer is handed out again without a read.
+            // `fill_buf` returns the buffered bytes again without reading.
             kept.extend_from_slice(&there[..bytes]);
         }
         self.input.consume(bytes);
@@ -409,7 +408,7 @@ impl<R: BufRead> RecordWalk<R> {
 }
 
 impl<'a> RecordWalk<&'a [u8]> {
-    /// [`RecordWalk::next_record`] with the record's bytes, where they lie.
+    /// Like [`RecordWalk::next_record`], but also returns the record's bytes as a slice of the input.
     pub fn next_in_place(&mut self) -> Result<Option<(RecordView, &'a [u8])>, WalkError> {
         let before = self.input;
         let record = self.next_record()?;
@@ -424,7 +423,7 @@ mod tests {
     use super::*;
     use crate::batch::{BatchBuilder, HEADER_LEN};
 
-    /// Two records: without a key and with two headers of one name.
+    /// Two records: one without a key, and one with two headers of the same name.
     const RECORDS: &[u8] = &[
         14, 0, 4, 0, 1, 2, b'v', 0, // no key, value "v"
         30, 0, 6, 2, 2, b'k', 1, 4, 2, b'h', 2, b'1', 2, b'h', 1, // no value

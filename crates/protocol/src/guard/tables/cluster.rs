@@ -1,4 +1,4 @@
-//! Finding one's way: ApiVersions, Metadata, DescribeCluster, UpdateFeatures, FindCoordinator,
+//! Cluster discovery and features: ApiVersions, Metadata, DescribeCluster, UpdateFeatures, FindCoordinator,
 //! DescribeTopicPartitions.
 
 use kafka_protocol::messages::ApiKey;

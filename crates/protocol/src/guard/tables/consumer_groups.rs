@@ -1,5 +1,5 @@
-//! The protocol of KIP-848 and what is asked about groups of any kind: ConsumerGroupHeartbeat,
-//! ConsumerGroupDescribe, DescribeGroups, ListGroups, DeleteGroups.
+//! The KIP-848 consumer protocol and group administration: ConsumerGroupHeartbeat, ConsumerGroupDescribe,
+//! DescribeGroups, ListGroups, DeleteGroups.
 
 use kafka_protocol::messages::ApiKey;
 

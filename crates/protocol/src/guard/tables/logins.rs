@@ -1,4 +1,4 @@
-//! Logging in, users' credentials and client quotas.
+//! SASL authentication, SCRAM credentials and client quotas.
 
 use kafka_protocol::messages::ApiKey;
 

@@ -16,7 +16,7 @@ use kafka_protocol::messages::ApiKey;
 
 use super::schema::Api;
 
-/// Every schema there is.
+/// All schemas.
 const TABLES: [&[Api]; 11] = [
     cluster::APIS,
     records::APIS,
@@ -31,7 +31,7 @@ const TABLES: [&[Api]; 11] = [
     transactions::APIS,
 ];
 
-/// The schemas, in no order that means anything.
+/// Iterates over all schemas, in no particular order.
 pub(super) fn iter() -> impl Iterator<Item = &'static Api> {
     TABLES.into_iter().flatten()
 }

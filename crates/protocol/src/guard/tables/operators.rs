@@ -1,4 +1,4 @@
-//! What operators ask: reassignments, the quorum, registrations, resources with configurations.
+//! Cluster administration: reassignments, the quorum, broker registrations and listing configuration resources.
 
 use kafka_protocol::messages::ApiKey;
 

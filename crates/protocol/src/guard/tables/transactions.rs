@@ -1,4 +1,4 @@
-//! Transactions: what producers ask their coordinator, what it writes to partitions, and what operators look at.
+//! Transactions: producers' requests to their coordinator, marker writes, and transaction administration.
 
 use kafka_protocol::messages::ApiKey;
 

@@ -1,9 +1,8 @@
-//! Holds the guard and its schemas against the decoder that they guard.
+//! Tests the guard and its schemas against the decoder.
 //!
-//! Requests are written from the schemas themselves: a tape of bytes decides every choice (how
-//! many elements, null or not, which tagged fields). The decoder must read what was written to its
-//! last byte and write it again unchanged, so a schema that differs from Kafka's in one field of one
-//! version fails.
+//! Requests are generated from the schemas. A tape of bytes decides every choice, such as element counts, nulls and
+//! tagged fields. The decoder must consume each request completely and encode it again unchanged, so a schema fails if
+//! it differs from Kafka's in any field of any version.
 
 mod writer;
 
@@ -21,7 +20,7 @@ use super::{
 };
 use writer::written;
 
-/// Decodes a body as `T`, from the bytes that the guard walked over alone, and encodes it again.
+/// Decodes a body as `T` and encodes it again. The body must be exactly the bytes that the guard consumed.
 fn recode_as<T: Decodable + Encodable>(version: i16, mut body: Bytes) -> Result<Bytes, String> {
     let request = T::decode(&mut body, version).map_err(|e| e.to_string())?;
     if !body.is_empty() {
@@ -357,8 +356,8 @@ fn any_key_and_version_make_a_header_or_an_error() {
     }
 }
 
-/// Frames of the oldest, the newest and the first flexible version of every API: what the fuzz
-/// target `request_frame` starts from. `OTTLA_WRITE_SEEDS=1` writes them.
+/// Checks the seed corpus of the fuzz target `request_frame`, which has frames for the oldest, the newest and the first
+/// flexible version of every API. `OTTLA_WRITE_SEEDS=1` regenerates it.
 #[test]
 fn seeds_of_the_fuzzer_are_current() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus/request_frame");
@@ -401,8 +400,8 @@ proptest! {
         prop_assert_eq!(again.as_deref(), Ok(&body[..]));
     }
 
-    /// What the guard lets through after damage, the decoder reads as far as the guard walked: so
-    /// every count it reserves memory for is one of elements that are there.
+    /// If the guard accepts a corrupted request, the decoder consumes the same bytes. So it reserves memory only for
+    /// elements that are present.
     #[test]
     fn damaged_requests_are_refused_or_decode(
         (api, version) in any_version(),
@@ -416,7 +415,7 @@ proptest! {
             let at = at.index(body.len());
             body[at] = byte;
         }
-        // Without a cut the byte that was added goes again; with one, anything may be missing.
+        // Without a cut, remove only the added byte. With a cut, truncate anywhere.
         body.truncate(cut.map_or(body.len() - 1, |cut| cut.index(body.len())));
         if let Ok(walked) = walk::check(api, version, &body) {
             body.truncate(walked);

@@ -10,7 +10,7 @@ struct Writer<'a> {
     flexible: bool,
 }
 
-/// A request of `api` in `version`, chosen by `tape`, in the one form that an encoder writes.
+/// Generates a request of `api` in `version` from `tape`, in the canonical encoding.
 pub(super) fn written(api: &Api, version: i16, tape: &[u8]) -> Vec<u8> {
     let mut writer = Writer {
         tape: tape.iter().cycle(),
