@@ -58,8 +58,8 @@ impl TopicName {
         &self.0
     }
 
-    /// Whether this is an internal topic, in which the cluster stores its own state. As in Kafka, clients may read it
-    /// but not produce to it.
+    /// Whether this is an internal topic, in which the cluster stores its own state. As in Kafka, ordinary clients may
+    /// read it but not produce to it.
     pub fn is_internal(&self) -> bool {
         matches!(&*self.0, CONSUMER_OFFSETS | TRANSACTION_STATE)
     }

@@ -157,8 +157,7 @@ fn static_flush(request: &Register) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Whether a registered broker other than this one has every acknowledged record of the partition,
-/// be it fenced at the moment or not.
+/// Whether another registered broker, fenced or not, has every acknowledged record of the partition.
 fn has_other_member(view: View<'_>, partition: &PartitionRegistration, broker: BrokerId) -> bool {
     partition
         .isr
@@ -178,8 +177,8 @@ fn topic_partitions(partitions: &[DamagedPartition]) -> Result<Vec<TopicPartitio
         .collect()
 }
 
-/// Fences a broker: it leads nothing and is in no in-sync set until it is unfenced. Nothing happens to
-/// one that is fenced or unknown.
+/// Fences a broker, which removes it from leadership and from every ISR until it is unfenced. A broker that is already
+/// fenced or unknown is unchanged.
 pub fn fence(view: View<'_>, broker: BrokerId) -> Outcome<()> {
     let Some(registration) = view.image.brokers.get(&broker).filter(|broker| !broker.fenced) else {
         return Outcome::unchanged(());
@@ -236,8 +235,8 @@ pub fn begin_controlled_shutdown(
     })
 }
 
-/// Whether a broker in controlled shutdown may end: it leads nothing in this image, which must be
-/// the committed one.
+/// Whether a broker in controlled shutdown may stop, because it leads no partition in `image`. The image must be the
+/// committed one.
 pub fn may_shut_down(image: &ClusterImage, broker: BrokerId) -> bool {
     let leaving = image
         .brokers
@@ -289,9 +288,9 @@ pub fn unregister(view: View<'_>, broker: BrokerId) -> Result<Outcome<()>, Broke
     })
 }
 
-/// Takes replicas that failed on a live broker (a disk error) out of ISR and leadership. One that
-/// nobody can replace stays eligible: its data may be readable after a repair. A failed replica is not
-/// elected by this decision.
+/// Removes replicas that failed on a live broker (a disk error) from the ISR and leadership. A replica that no other
+/// can replace stays in the ELR, because its data may be readable after a repair. This decision never elects a failed
+/// replica.
 pub fn fail_replicas(
     view: View<'_>,
     broker: BrokerId,

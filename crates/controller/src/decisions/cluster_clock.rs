@@ -77,7 +77,7 @@ impl ClusterClock {
     }
 }
 
-/// Where the broker runs, as its internal address has it.
+/// The host part of the broker's internal address.
 fn host(broker: &BrokerRegistration) -> &str {
     let address = broker.internal_address.as_str();
     address.rsplit_once(':').map_or(address, |(host, _)| host)

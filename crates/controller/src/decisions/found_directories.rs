@@ -133,7 +133,7 @@ fn notes_epochs(broker: &BrokerRegistration) -> bool {
     broker.version.ends_with(NOTES_EPOCHS)
 }
 
-/// The version as the metadata keeps it.
+/// The version string that is stored in the broker's registration.
 pub(super) fn version_of(request: &Register) -> String {
     let suffix = if tells_epochs(request) { NOTES_EPOCHS } else { "" };
     format!("{}{suffix}", request.version)

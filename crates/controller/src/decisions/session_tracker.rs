@@ -1,7 +1,7 @@
-//! Who is alive: broker sessions as the active controller sees them, driven by events and the time.
+//! Tracks broker liveness on the active controller, from session events and timeouts.
 //!
-//! A tracker lives as long as one controller epoch. It says whom to probe, fence and unfence; it holds
-//! no connection and changes no image.
+//! A tracker lasts for one controller epoch. It decides which brokers to probe, fence and unfence. It holds no
+//! connection and changes no image.
 //!
 //! ```text
 //!               connected                  silent for the session timeout: Fence
@@ -12,8 +12,8 @@
 //!     └── silent: probed again and again; session timeout: Fence ───────────────► gone
 //! ```
 //!
-//! A new controller begins with every unfenced broker `Away`: each gets a moment to come by itself, and is
-//! probed then (`docs/internals/design.md` says why).
+//! A new controller starts with every unfenced broker `Away`. Each has a short grace period to connect, and is then
+//! probed (`docs/internals/design.md` explains why).
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ impl Now {
     }
 }
 
-/// One stream of one broker; a later stream has another number, under another controller epoch too.
+/// The id of one broker's session stream. Ids are not reused, even across controller epochs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub u64);
 
@@ -61,7 +61,7 @@ pub enum SessionAction {
 pub enum ProbeResult {
     /// The connection was refused: no process listens.
     Refused,
-    /// Another process answered.
+    /// A different process responded.
     OtherIncarnation,
     /// The expected process responded, so it will open a session.
     Alive,
@@ -98,7 +98,7 @@ pub struct SessionTracker {
 struct Broker {
     /// When the broker is fenced unless a heartbeat arrives.
     deadline: Now,
-    /// Its session; in a new controller's tracker the one that it is expected to open.
+    /// Its session id. In a new controller's tracker, this is a placeholder until the broker connects.
     session: SessionId,
     epoch: BrokerEpoch,
     incarnation: IncarnationId,
@@ -177,8 +177,8 @@ impl SessionTracker {
         session
     }
 
-    /// A heartbeat: the broker has applied the metadata log up to `applied`, and is fenced or not in
-    /// the speculative image.
+    /// Handles a heartbeat. The broker has applied the metadata log up to `applied`, and `fenced` is its state in the
+    /// speculative image.
     pub fn heartbeat(
         &mut self,
         broker: BrokerId,
@@ -276,13 +276,13 @@ impl SessionTracker {
         self.brokers.remove(&broker);
     }
 
-    /// The incarnation that has a live session, where one has.
+    /// The incarnation that has a live session, if any.
     pub fn connected_incarnation(&self, broker: BrokerId) -> Option<IncarnationId> {
         let entry = self.brokers.get(&broker)?;
         matches!(entry.state, State::Connected { .. }).then_some(entry.incarnation)
     }
 
-    /// What the broker's live session has applied of the metadata log.
+    /// The metadata offset that the broker has applied in its live session.
     pub fn applied(&self, broker: BrokerId) -> Option<Offset> {
         match self.brokers.get(&broker)?.state {
             State::Connected { applied, .. } => applied,
@@ -321,7 +321,7 @@ impl SessionTracker {
             .count()
     }
 
-    /// The probes that begin now.
+    /// Starts the probes that are due.
     fn probe_due(&mut self, now: Now) -> Vec<SessionAction> {
         let free = PROBES_AT_ONCE.saturating_sub(self.probes_under_way());
         let mut due: Vec<_> = self

@@ -9,7 +9,7 @@ use crate::decisions::{Registered, SessionId};
 
 /// The party to notify when the outcome of a group of records is known.
 pub(super) enum CommitWaiter {
-    /// Nobody.
+    /// There is no waiter.
     Nobody,
     /// A request.
     ResponseCallback(ResponseCallback),

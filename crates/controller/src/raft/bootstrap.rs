@@ -219,7 +219,7 @@ pub(crate) fn decide(
     }
 }
 
-/// Where a voter has a log, nothing is founded: what that means for this controller.
+/// The reason for this controller to wait, if any voter already has a log. No quorum is bootstrapped in that case.
 fn existing_quorum(
     own: BrokerId,
     directory: DirectoryId,
@@ -252,7 +252,7 @@ fn existing_quorum(
                 voters: standing.voters.keys().copied().collect(),
             },
         };
-        // Who does not know says less than who does.
+        // Prefer a definite reason to the report of a voter that does not know this controller's directory.
         if !matches!(found, WaitReason::Unknown { .. }) || waits.is_none() {
             waits = Some(found);
         }
@@ -260,12 +260,12 @@ fn existing_quorum(
     waits
 }
 
-/// A controller that has a log, as it knows itself.
+/// The local state of a controller that has a log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LocalQuorumStatus {
     pub(crate) id: BrokerId,
     pub(crate) directory: DirectoryId,
-    /// Its own list of members has it, which is of `voters_offset`.
+    /// Whether it is in its own latest membership, which is at `voters_offset`.
     pub(crate) is_member: bool,
     pub(crate) voters_offset: i64,
     /// The offset of its last entry.
@@ -273,18 +273,18 @@ pub(crate) struct LocalQuorumStatus {
     pub(crate) leads: bool,
 }
 
-/// What others say of a controller that has a log.
+/// Whether a controller that has a log is still a member, according to the other voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MembershipCheck {
     /// It is in the quorum, or is being added.
     Member,
-    /// It is not, by a list of members that is at least as new as its own.
+    /// It is missing from a membership that is at least as new as its own.
     Removed(WaitReason),
-    /// Nobody who answers knows better than it does itself.
+    /// No responding voter has newer information than this controller.
     Unheard,
 }
 
-/// Whether a controller that has a log is still in the quorum, by what others answer.
+/// Checks from the other voters' responses whether a controller that has a log is still in the quorum.
 pub(crate) fn check_membership(
     own: &LocalQuorumStatus,
     answers: &BTreeMap<BrokerId, VoterResponse>,
@@ -297,7 +297,7 @@ pub(crate) fn check_membership(
         return MembershipCheck::Unheard;
     };
     let has = |members: &BTreeMap<BrokerId, Option<DirectoryId>>| {
-        // Where its directory is not known there, its id is all there is.
+        // If the membership has no directory for it, compare only the node id.
         members
             .get(&own.id)
             .is_some_and(|known| known.is_none_or(|known| known == own.directory))
@@ -316,7 +316,7 @@ pub(crate) fn check_membership(
     }
     let is_newer = newest.voters_offset > own.voters_offset
         || (newest.voters_offset == own.voters_offset && !own.is_member);
-    // Who leads has all that is committed: a list that it does not know may never come to be.
+    // A leader has every committed entry, so a membership that it does not know may never be committed.
     if own.leads || !is_newer {
         return MembershipCheck::Unheard;
     }
@@ -327,8 +327,8 @@ pub(crate) fn check_membership(
     })
 }
 
-/// The directories of `voters` after these answers, as a controller that has a log pins them; and who answers in the
-/// place of a voter whose directory is another one.
+/// Updates the pinned directories of `voters` from their responses, on a controller that has a log. Also returns the
+/// nodes that responded with a voter's id but a different directory.
 pub(crate) fn learn(
     mut pinned: BTreeMap<BrokerId, DirectoryId>,
     voters: &BTreeSet<BrokerId>,
@@ -345,14 +345,15 @@ pub(crate) fn learn(
                 strangers.insert(voter, *directory);
             }
             Some(_) => {}
-            // A blank one proves nothing: it may be a voter's disk that was formatted anew.
+            // Do not pin a blank controller, which may be running on a voter's reformatted disk.
             None if has_log && voters.contains(&voter) => {
                 pinned.insert(voter, *directory);
             }
             None => {}
         }
     }
-    // What a voter has pinned is as good: of one that is blank yet it may be the only witness.
+    // Also adopt the directories that trusted voters have pinned. They may be the only source for a voter that is still
+    // blank.
     for (voter, answer) in answers {
         let VoterResponse::Greeted(directory, Some(standing)) = answer else {
             continue;
@@ -436,14 +437,14 @@ mod tests {
 
     #[test]
     fn two_blank_ones_beside_one_with_a_log_found_nothing() {
-        // One controller became three by editing the lists of the new ones.
+        // An operator tried to grow a quorum of one to three by editing the new controllers' voter lists.
         let alone = stands(true, &[(BrokerId(101), Some(DirectoryId::random()))]);
         for own in [102, 103] {
             let other = if own == 102 { 103 } else { 102 };
             let answers = [(101, alone.clone()), (other, blank())];
             let waits = waits(decision(own, DirectoryId::random(), &answers));
             assert!(matches!(waits, WaitReason::NotAVoter { .. }), "{waits}");
-            // Its own file was edited too: it does not start, and does not answer.
+            // If the old controller's list was edited too, it does not start and so does not respond.
             let answers = [(101, VoterResponse::Silent), (other, blank())];
             let silent = BootstrapDecision::Wait(WaitReason::Silent([BrokerId(101)].into()));
             assert_eq!(decision(own, DirectoryId::random(), &answers), silent);
@@ -467,7 +468,7 @@ mod tests {
         assert!(matches!(said, WaitReason::OtherDirectory { .. }));
         let said = waits(decision(103, own, &answers(None)));
         assert!(matches!(said, WaitReason::Unknown { .. }), "{said}");
-        // Who knows is believed before who does not.
+        // A voter that knows the directory takes precedence over one that does not.
         let both = [(101, knows(Some(earlier))), (102, knows(None))];
         assert!(matches!(
             waits(decision(103, own, &both)),
@@ -576,7 +577,7 @@ mod tests {
             MembershipCheck::Unheard
         );
 
-        // A leader is left out by nothing but a recovery.
+        // Only a recovery can remove a leader.
         let leader = LocalQuorumStatus {
             leads: true,
             ..own(true, 7)

@@ -25,7 +25,7 @@ use super::quorum_state::{PinnedVoter, QuorumState, QuorumStateFile};
 use super::types::{LogId, TypeConfig, Vote};
 use crate::metric;
 
-/// How often the hint of the committed entry is written, at most.
+/// The minimum interval between writes of the committed hint.
 const COMMITTED_HINT_INTERVAL: Duration = Duration::from_secs(1);
 /// The retry delay while file descriptors or disk space are exhausted.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
@@ -35,7 +35,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(10);
 /// Reports the end of a job that its sender waits for.
 pub(crate) type Done = oneshot::Sender<io::Result<()>>;
 
-/// What the thread does, in the order of the queue.
+/// A job for the writer thread. Jobs run in queue order.
 pub(crate) enum Job {
     /// Append encoded batches, the last of which has this index.
     Append {
@@ -54,11 +54,11 @@ pub(crate) enum Job {
     Vote(Vote, Done),
     /// Remember the voters' directories, durably.
     Voters(Vec<PinnedVoter>, Done),
-    /// Remember by which id Raft knows this controller, durably.
+    /// Durably store this controller's Raft id.
     RaftId(u64, Done),
-    /// Remember what is committed, lazily.
+    /// Store the committed hint, lazily.
     Committed(Option<LogId>),
-    /// Flush, write the pointers and end the thread.
+    /// Flush, write the quorum state and end the thread.
     Close(Done),
 }
 
@@ -296,13 +296,13 @@ impl<F: Fn(u64)> Writer<F> {
     fn purge(&mut self, upto: LogId) -> io::Result<()> {
         self.state.purged = Some(upto);
         if self.log.log_end_offset() <= offset_after(upto)? {
-            // A snapshot replaces the whole log. The log first: a pointer beyond its end would look as if
-            // entries had been lost. An empty log that begins after its pointer is what the snapshot
-            // covers, and is purged again at the next start.
+            // A snapshot replaces the whole log. Purge the log first, because a purge pointer beyond the log's end
+            // would look like lost entries. After a crash in between, the empty log starts after the pointer; the
+            // snapshot covers the gap, and the purge is repeated at the next start.
             purge_log(&self.log, upto)?;
             self.store_state()
         } else {
-            // The pointer first: a log that still begins earlier is cut again at the next start.
+            // Store the pointer first. After a crash in between, the log is purged at the next start.
             self.store_state()?;
             purge_log(&self.log, upto)
         }
@@ -362,7 +362,7 @@ impl<F: Fn(u64)> Writer<F> {
     }
 }
 
-/// Makes the log begin after `upto`, also where it ends before that.
+/// Makes the log start after `upto`, even if it currently ends before that.
 pub(crate) fn purge_log(log: &Log, upto: LogId) -> io::Result<()> {
     let start = offset_after(upto)?;
     if log.log_end_offset() <= start {

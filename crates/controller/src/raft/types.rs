@@ -67,9 +67,9 @@ impl fmt::Display for Applied {
 pub struct Voter {
     /// `host:port` of its internal port.
     pub address: String,
-    /// The voter's directory; zero where commit b4c8e7f founded the quorum, which knew voters by their address alone.
+    /// The voter's directory. It is zero in a quorum bootstrapped by commit b4c8e7f, which did not record directories.
     pub directory_id: DirectoryId,
-    /// Its `node.id`; `None` where that is its id in Raft too.
+    /// Its `node.id`; `None` if that is also its Raft id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_id: Option<BrokerId>,
 }

@@ -104,12 +104,13 @@ impl VoterDiscovery {
         self.awaits_brokers.subscribe()
     }
 
-    /// A broker that looks for a controller has sent its internal address.
+    /// Records the internal address from a broker's probe.
     pub(crate) fn on_broker_address(&self, broker: BrokerId, address: &str) {
         self.activator.update_address(broker, address);
     }
 
-    /// The committed metadata, for others. A pending recovery reports none, so that it replaces no quorum.
+    /// The committed metadata position, as reported to other nodes. A pending recovery reports none, so that it cannot
+    /// supersede a quorum.
     pub(crate) fn metadata_status(&self) -> MetadataStatus {
         let image = self.images.borrow().clone();
         let position = MetadataPosition::of(&image).filter(|_| !self.activator.is_pending());
@@ -137,12 +138,12 @@ impl VoterDiscovery {
         }
     }
 
-    /// Who votes, for brokers: now and after each change.
+    /// Watches the voter list that is sent to brokers.
     pub(crate) fn told(&self) -> watch::Receiver<Vec<QuorumVoter>> {
         self.told.subscribe()
     }
 
-    /// Has brokers told who votes now, and where.
+    /// Publishes the current voters and their addresses for the brokers.
     pub(super) fn tell_voters(&self) {
         let members = self.members();
         let members = members.membership();
@@ -170,12 +171,12 @@ impl VoterDiscovery {
         members.collect()
     }
 
-    /// The members of the quorum, as the log has them.
+    /// The latest membership in the log.
     fn members(&self) -> Arc<StoredMembership> {
         Arc::clone(&self.raft.metrics().borrow_watched().membership_config)
     }
 
-    /// The voters of the log; where it has none, those of the configuration.
+    /// The voters in the log or, if it has none, the configured voters.
     fn known_voters(&self) -> BTreeSet<BrokerId> {
         let members = self.members();
         let members = members.membership();
@@ -188,12 +189,14 @@ impl VoterDiscovery {
         }
     }
 
-    /// A quorum of this controller alone: nobody is to be asked, and nobody to be waited for.
+    /// Bootstraps the quorum or starts an election immediately if this controller is the sole voter. Otherwise it
+    /// leaves that to the first probe round.
     pub(super) async fn begin_alone(&self) -> Result<(), RaftStartError> {
         let was_recovered = !self.images.borrow().recoveries.is_empty();
         if was_recovered || self.voters.is_removed() || !self.is_sole_voter() {
             if !self.store.is_blank() {
-                // The others may know that it has no vote any more: it does not campaign before they were asked.
+                // This controller may have been removed, so it must not start an election before it has probed the
+                // others.
                 self.raft.runtime_config().elect(false);
             }
             return Ok(());
@@ -205,7 +208,7 @@ impl VoterDiscovery {
             let own = BTreeMap::from([(self.identity.node_id, self.identity.directory_id)]);
             return self.found(own).await;
         }
-        // Raft does nothing where another disk is the one that votes.
+        // Raft ignores this if the vote belongs to another disk.
         let elected = self.raft.trigger().elect(false).await;
         elected.map_err(|error| RaftStartError::Raft(error.to_string()))
     }
@@ -231,11 +234,11 @@ impl VoterDiscovery {
             Ok(()) => {
                 self.waits.send_if_modified(|waits| waits.take().is_some());
                 tracing::info!(cluster = %self.identity.cluster_id, "founded the quorum of controllers");
-                // Nobody else could lead before: there is nothing to wait for.
+                // A new quorum has no previous leader, so there is no lease to wait for.
                 let elected = self.raft.trigger().elect(false).await;
                 elected.map_err(|error| RaftStartError::Raft(error.to_string()))
             }
-            // It was taken in by a quorum meanwhile.
+            // An existing quorum has added this controller in the meantime.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             Err(error) => Err(RaftStartError::Raft(error.to_string())),
         }
@@ -258,7 +261,7 @@ impl VoterDiscovery {
         Ok(())
     }
 
-    /// Asks until `stop`.
+    /// Runs probe rounds until `stop` is cancelled.
     pub(crate) async fn run(self, stop: CancellationToken) {
         let mut pause = PAUSE;
         let mut complain_at = Instant::now();
@@ -325,7 +328,8 @@ impl VoterDiscovery {
         self.supersession.ask(&image, former, brokers).await;
     }
 
-    /// Asks everybody once. Says whether all is known that there is to know.
+    /// Probes every other voter once and acts on the responses. Returns true if the state is settled, so that the next
+    /// round can wait longer.
     async fn round(&self, complain_at: &mut Instant, is_first: bool) -> Result<bool, RaftStartError> {
         let voters = self.known_voters();
         let others = voters.iter().filter(|voter| **voter != self.identity.node_id);
@@ -380,7 +384,8 @@ impl VoterDiscovery {
                     *said = Some(sentence);
                     changed
                 });
-                // Whoever founds, or has a log, comes by itself.
+                // Keep probing frequently only for states that resolve without an operator, such as waiting for the
+                // bootstrapping controller or the leader.
                 return Ok(!matches!(
                     waits,
                     WaitReason::Silent(_) | WaitReason::Founder(_) | WaitReason::TakenIn(_)
@@ -390,7 +395,7 @@ impl VoterDiscovery {
         Ok(false)
     }
 
-    /// Of these directories, those that the log does not tell.
+    /// Keeps only the directories that the log does not record.
     fn unlogged(&self, mut directories: BTreeMap<BrokerId, DirectoryId>) -> BTreeMap<BrokerId, DirectoryId> {
         let members = self.members();
         let unlogged = members.membership().nodes();
@@ -402,7 +407,8 @@ impl VoterDiscovery {
         directories
     }
 
-    /// A controller that was removed is told nothing more by its leader, and would campaign for ever.
+    /// Checks whether this controller was removed, and disables its elections if so. The leader sends nothing to a
+    /// removed controller, which would otherwise campaign forever.
     async fn note_removal(&self, answers: &BTreeMap<BrokerId, VoterResponse>) {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let members = &metrics.membership_config;
@@ -451,7 +457,7 @@ impl VoterDiscovery {
     async fn ask(&self, voter: BrokerId) -> VoterResponse {
         let address = self.voters.address(voter);
         let mut hello = self.voters.hello(&self.identity, voter, None);
-        // Whoever is there is to say who it is.
+        // Clear the expected directory, so that a node on any directory identifies itself.
         hello.expected_directory_id.clear();
         let reply = match prober::introduce(&self.identity.dialer, &address, hello).await {
             Ok(reply) => reply,
