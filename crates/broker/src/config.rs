@@ -1,7 +1,7 @@
-//! A broker's configuration: typed, validated, complete.
+//! A broker's typed and validated configuration.
 //!
-//! The binary makes it from the properties file, the environment and the command line by way of the
-//! table in `metadata::configs`; nothing in this crate parses a property.
+//! The binary builds it from the properties file, the environment and the command line, using the table in
+//! `metadata::configs`. This crate does not parse properties.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,13 +20,12 @@ use transport::NodeTls;
 use crate::http::ConsoleSettings;
 use coordinator::group::{AssignorKind, MigrationPolicy};
 
-/// A host (name or address) and a port, as configured: not yet resolved.
+/// An unresolved host name or address and a port, as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostPort {
-    /// Host name or IP address; an IPv6 address stands without brackets. Empty in a bind address: every
-    /// interface.
+    /// The host name or IP address, without brackets for IPv6. In a bind address, empty means all interfaces.
     pub host: String,
-    /// TCP port; 0 in a bind address: any free port.
+    /// The TCP port. In a bind address, 0 means any free port.
     pub port: u16,
 }
 
@@ -65,19 +64,19 @@ impl fmt::Display for HostPort {
 pub enum SecurityProtocol {
     /// Neither encryption nor authentication.
     Plaintext,
-    /// TLS; a client is whom its certificate names, where it shows one.
+    /// TLS. A client that presents a certificate is identified by it.
     Ssl,
-    /// No encryption; clients log in.
+    /// SASL authentication without encryption.
     SaslPlaintext,
-    /// TLS, and clients log in.
+    /// SASL authentication over TLS.
     SaslSsl,
 }
 
 impl SecurityProtocol {
-    /// All of them.
+    /// All security protocols.
     pub const ALL: [Self; 4] = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
 
-    /// Kafka's name of it.
+    /// The protocol's name in Kafka.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Plaintext => "PLAINTEXT",
@@ -87,7 +86,7 @@ impl SecurityProtocol {
         }
     }
 
-    /// The protocol of this name, in upper or lower case.
+    /// Parses a protocol name, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         let mut all = Self::ALL.into_iter();
         all.find(|protocol| protocol.name().eq_ignore_ascii_case(name))
@@ -98,7 +97,7 @@ impl SecurityProtocol {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    /// Whether clients log in.
+    /// Whether clients authenticate with SASL.
     pub const fn has_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
@@ -109,13 +108,13 @@ impl SecurityProtocol {
 pub struct ListenerConfig {
     /// The listener's name.
     pub name: String,
-    /// Where it binds.
+    /// The bind address.
     pub bind: HostPort,
     /// How its connections are protected.
     pub security_protocol: SecurityProtocol,
-    /// Its keys and certificates, with SSL and SASL_SSL.
+    /// The keys and certificates, for SSL and SASL_SSL.
     pub tls: Option<TlsSettings>,
-    /// How clients log in, with SASL_PLAINTEXT and SASL_SSL.
+    /// The SASL settings, for SASL_PLAINTEXT and SASL_SSL.
     pub sasl: Option<SaslSettings>,
 }
 
@@ -129,28 +128,28 @@ pub struct ControllerVoter {
 }
 
 impl ControllerVoter {
-    /// The id of one of which only the address is known: whoever answers there is meant.
+    /// The id of a voter that is known only by its address. Any node at that address is accepted.
     pub const UNKNOWN: BrokerId = BrokerId(-1);
 }
 
-/// From which replicas consumers read (`replica.selector.class`).
+/// Selects the replica that consumers fetch from (`replica.selector.class`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReplicaSelector {
-    /// Always from the leader.
+    /// Always the leader.
     #[default]
     Leader,
-    /// From one in the consumer's rack, where there is one in sync (KIP-392).
+    /// An in-sync replica in the consumer's rack, if there is one (KIP-392).
     RackAware,
 }
 
-/// Bounds on the connections of a listener.
+/// Limits on client connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
-    /// `max.connections`: connections at a time, over all client listeners.
+    /// `max.connections`: the limit across all client listeners.
     pub total: usize,
     /// `max.connections.per.ip`.
     pub per_address: usize,
-    /// `connections.max.idle.ms`: a connection without a request for so long is closed.
+    /// `connections.max.idle.ms`: a connection that sends no request for this long is closed.
     pub idle: Duration,
 }
 
@@ -176,7 +175,7 @@ pub struct GroupSettings {
     pub topic_segment_bytes: u32,
     /// `offset.metadata.max.bytes`.
     pub offset_metadata_max_bytes: usize,
-    /// `offsets.commit.timeout.ms`: how long what a coordinator writes may take to be committed.
+    /// `offsets.commit.timeout.ms`: the timeout for committing a coordinator's write.
     pub commit_timeout: Duration,
     /// `offsets.retention.minutes`.
     pub offsets_retention: Duration,
@@ -198,7 +197,7 @@ pub struct GroupSettings {
 /// also be set per group: see [`metadata::configs::GroupOverrides`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupSettings {
-    /// `group.consumer.assignors`: which ones may be asked for; the first is for who asks for none.
+    /// `group.consumer.assignors`: the assignors that members may request. The first is the default.
     pub assignors: Vec<AssignorKind>,
     /// `group.consumer.session.timeout.ms`.
     pub session_timeout: Duration,
@@ -262,16 +261,16 @@ pub struct TransactionSettings {
     pub timeout_check: Duration,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
     pub expiration_check: Duration,
-    /// How partitions' leaders ask again.
+    /// The backoff for partition leaders' retries to the coordinator.
     pub join_backoff: JoinBackoff,
 }
 
 /// The backoff with which a partition leader retries a temporarily unavailable transaction coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinBackoff {
-    /// `add.partitions.to.txn.retry.backoff.ms`: between two questions.
+    /// `add.partitions.to.txn.retry.backoff.ms`: the delay between attempts.
     pub pause: Duration,
-    /// `add.partitions.to.txn.retry.backoff.max.ms`: over all of them.
+    /// `add.partitions.to.txn.retry.backoff.max.ms`: the total time for all attempts.
     pub most: Duration,
 }
 
@@ -300,20 +299,19 @@ impl Default for TransactionSettings {
 pub struct BrokerConfig {
     /// `node.id`.
     pub node_id: BrokerId,
-    /// The cluster this broker must belong to; `None`: what its directories or the quorum say.
+    /// The cluster that this broker must belong to. If `None`, the id comes from its log directories or the quorum.
     pub cluster_id: Option<ClusterId>,
     /// Client ports.
     pub listeners: Vec<ListenerConfig>,
-    /// `advertised.listeners`: what clients are told, one for each listener. Port 0 stands for the port
-    /// that the listener of that name was given.
+    /// `advertised.listeners`: one endpoint per listener. Port 0 means the port that the listener is bound to.
     pub advertised: Vec<Endpoint>,
-    /// The listeners for which the configuration names no host: they advertise this machine's name, or `localhost`.
+    /// The listeners with no configured host. They advertise this machine's name, or `localhost`.
     pub listeners_without_host: Vec<String>,
-    /// Where the internal port binds.
+    /// The internal port's bind address.
     pub internal_listen: HostPort,
-    /// The certificates by which nodes of the cluster know each other.
+    /// The certificates with which the cluster's nodes authenticate each other.
     pub node_tls: NodeTls,
-    /// What other nodes are told of the internal port; port 0 as for `advertised`.
+    /// The internal port's advertised address. Port 0 means the bound port.
     pub internal_advertised: HostPort,
     /// `controller.quorum.voters`.
     pub controllers: Vec<ControllerVoter>,
@@ -323,30 +321,30 @@ pub struct BrokerConfig {
     pub rack: Option<String>,
     /// `broker.heartbeat.interval.ms`.
     pub heartbeat_interval: Duration,
-    /// `broker.session.timeout.ms`: without contact to a controller for so long, the broker takes itself
-    /// for fenced.
+    /// `broker.session.timeout.ms`: after this long without contact with a controller, the broker considers itself
+    /// fenced.
     pub session_timeout: Duration,
     /// How long a controlled shutdown waits for its leaderships to move.
     pub controlled_shutdown_timeout: Duration,
-    /// How long it waits before that while it would leave a partition below `min.insync.replicas`.
+    /// How long a controlled shutdown is first delayed if it would leave a partition below `min.insync.replicas`.
     pub shutdown_min_isr_wait: Duration,
     /// `replica.lag.time.max.ms`.
     pub replica_lag_time_max: Duration,
     /// `socket.request.max.bytes`: the largest Kafka frame.
     pub socket_request_max_bytes: usize,
-    /// `ottla.client.memory.bytes`: what is held for clients; `None`: the usual.
+    /// `ottla.client.memory.bytes`: the memory budget for client requests and responses. `None` selects the default.
     pub client_memory_bytes: Option<usize>,
-    /// Bounds on client connections.
+    /// Limits on client connections.
     pub connections: ConnectionLimits,
     /// `auto.create.topics.enable`.
     pub auto_create_topics: bool,
     /// `replica.selector.class`.
     pub replica_selector: ReplicaSelector,
-    /// Judges what clients may do (`authorizer.class.name`); without one everybody may do everything.
+    /// The authorizer (`authorizer.class.name`). Without one, every operation is allowed.
     pub authorizer: Option<Arc<Authorizer>>,
     /// `ottla.metrics.names.public`: series that name topics and groups need no ACL.
     pub metric_names_public: bool,
-    /// `max.request.partition.size.limit`: partitions in one answer to DescribeTopicPartitions.
+    /// `max.request.partition.size.limit`: the maximum number of partitions in a DescribeTopicPartitions response.
     pub max_partitions_described: usize,
     /// `ottla.batch.validation=header`: batches from clients are checked by header and CRC alone.
     pub batch_validation_header_only: bool,
@@ -354,18 +352,18 @@ pub struct BrokerConfig {
     pub console: ConsoleSettings,
     /// Consumer groups and their offsets.
     pub groups: GroupSettings,
-    /// Transactions.
+    /// The transaction settings.
     pub transactions: TransactionSettings,
     /// Threads for reads and appends.
     pub disk_threads: usize,
-    /// Threads that group-commit: the bound on concurrent fdatasyncs.
+    /// The number of group-commit threads, which limits concurrent fdatasync calls.
     pub flush_threads: usize,
     /// `log.retention.check.interval.ms`.
     pub retention_check: Duration,
     /// `num.recovery.threads.per.data.dir`.
     pub recovery_threads_per_dir: usize,
-    /// The node's own values below those of a topic, and of the cluster.
+    /// The node's static values, which topic and cluster-wide overrides take precedence over.
     pub node_defaults: NodeDefaults,
-    /// Every key that was set statically, as it was written: for DescribeConfigs.
+    /// Every statically configured key with its value as written, for DescribeConfigs.
     pub static_values: BTreeMap<String, String>,
 }

@@ -1,4 +1,4 @@
-//! Kafka on the client port: open once the broker serves.
+//! Serves the Kafka protocol on the client port, once the broker is ready.
 
 use std::sync::Arc;
 

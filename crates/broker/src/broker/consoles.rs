@@ -11,7 +11,7 @@ use crate::config::{BrokerConfig, ListenerConfig, SecurityProtocol};
 use crate::http::console::{About, AuthorizationMode, Console, ConsoleRights, JsonCalls, Login, Names};
 use crate::identity::NodeIdentity;
 
-/// What the consoles of a broker's listeners have in common.
+/// The state shared by the consoles of all listeners.
 #[derive(Debug)]
 pub(super) struct Consoles {
     rights: ConsoleRights,
@@ -37,7 +37,7 @@ impl Consoles {
         }
     }
 
-    /// The console of one listener, whose clients are answered by `grpc`.
+    /// The console of one listener, backed by the services in `grpc`.
     pub(super) fn router(&self, listener: &ListenerConfig, grpc: Routes) -> Router {
         let console = Console {
             grpc,
@@ -64,7 +64,7 @@ pub(super) fn host_names(config: &BrokerConfig) -> Names {
     )
 }
 
-/// What answers while the broker cannot.
+/// Routes that return UNAVAILABLE while the log directories are being opened.
 pub(super) fn not_yet() -> Routes {
     let opening = || async {
         let why = "this broker is still opening its log directories";

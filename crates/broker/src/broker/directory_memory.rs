@@ -35,12 +35,13 @@ pub(super) struct DirectoryMemory {
 struct Remembered {
     id: DirectoryId,
     epoch: Option<BrokerEpoch>,
-    /// `None`: this run could not leave its own id.
+    /// The earlier incarnations. `None` if this process could not record its own id.
     runs: Option<DirectoryRuns>,
 }
 
 impl DirectoryMemory {
-    /// Reads it, and leaves this run's id. `epochs` are those of [`LogManager::directories`]. Blocking.
+    /// Reads the stored state and records this process's incarnation id. `epochs` are in the order of
+    /// [`LogManager::directories`]. Blocking.
     pub(super) fn read(
         log_dirs: &[PathBuf],
         logs: Arc<LogManager>,
@@ -83,14 +84,14 @@ impl DirectoryMemory {
         }
     }
 
-    /// The epochs that these directories were last used under; none where some run may be unknown to one of them.
+    /// The broker epochs under which these directories were last used. Empty if any of them may lack an incarnation id.
     pub(super) fn epochs_of(&self, ids: &[DirectoryId]) -> Vec<Option<BrokerEpoch>> {
         let told = self.of(ids);
         let told = told.map(|found| found.iter().map(|directory| directory.epoch).collect());
         told.unwrap_or_default()
     }
 
-    /// The runs that may have registered the broker since.
+    /// The incarnations that may have registered the broker since those epochs were stored.
     pub(super) fn runs_of(&self, ids: &[DirectoryId]) -> Vec<DirectoryRuns> {
         let told = self.of(ids);
         let told = told.map(|found| {
@@ -110,12 +111,12 @@ impl DirectoryMemory {
         ids.iter().map(find).collect()
     }
 
-    /// What was applied of the metadata.
+    /// The store of applied metadata.
     pub(super) fn metadata(&self) -> &Arc<MetadataStore> {
         &self.metadata
     }
 
-    /// Who votes on the metadata.
+    /// The cached quorum voters.
     pub(super) fn voters(&self) -> &Arc<VoterCache> {
         &self.voters
     }
@@ -153,7 +154,7 @@ impl DirectoryMemory {
                 directory_runs::settle(&self.paths, epoch);
                 *self.epoch.lock() = Some(epoch);
             }
-            // A failing disk: its directory is offline by now. Tried again with the next image.
+            // The failing directory is offline by now. The next image triggers a retry.
             Err(error) => warn!(%error, %epoch, "failed to store the broker epoch in every log directory"),
         }
     }
@@ -176,7 +177,7 @@ impl DirectoryMemory {
     }
 }
 
-/// How many partitions nobody can lead because a directory of this broker is missing.
+/// The number of partitions that are leaderless because one of this broker's directories is missing.
 fn waiting_for_disks(broker: BrokerId, image: &ClusterImage, directories: &[DirectoryId]) -> usize {
     let held = image.partitions_by_broker.get(&broker).into_iter().flatten();
     let is_waiting = |tp: &&TopicPartition| {

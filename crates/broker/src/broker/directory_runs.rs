@@ -51,7 +51,7 @@ pub(super) fn settle(directories: &[PathBuf], epoch: BrokerEpoch) {
     }
 }
 
-/// A line that is torn names no process that registered.
+/// Reads the ids. Torn lines are skipped, because their process never registered.
 fn read(directory: &Path) -> io::Result<Vec<IncarnationId>> {
     let bytes = storage::read_if_present(&directory.join(FILE))?.unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);

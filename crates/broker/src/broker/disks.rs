@@ -14,16 +14,16 @@ use super::directory_memory::DirectoryMemory;
 use crate::clock::ClusterClock;
 use crate::config::BrokerConfig;
 
-/// The log directories, open.
+/// The opened log directories.
 pub(super) struct Disks {
     pub(super) logs: Arc<LogManager>,
     pub(super) report: StartupReport,
-    /// What they remember of the controllers.
+    /// The controller-related state stored in them.
     pub(super) memory: Arc<DirectoryMemory>,
 }
 
 impl Disks {
-    /// Opens them, off the runtime's workers.
+    /// Opens the log directories on a blocking thread.
     pub(super) async fn open(
         config: &Arc<BrokerConfig>,
         cluster_id: Option<ClusterId>,
@@ -52,14 +52,14 @@ impl Disks {
         opened.await?
     }
 
-    /// The directory that stands for the node.
+    /// The directory whose id identifies the node.
     pub(super) fn first_directory(&self) -> DirectoryId {
         let online = self.logs.online_directories();
         online.first().copied().unwrap_or_default()
     }
 }
 
-/// The cluster that this broker is configured for, else the one that its directories name.
+/// The configured cluster id, or else the one stored in the log directories.
 pub(super) async fn known_cluster(config: &Arc<BrokerConfig>) -> Result<Option<ClusterId>, StartError> {
     if config.cluster_id.is_some() {
         return Ok(config.cluster_id.clone());
@@ -68,7 +68,7 @@ pub(super) async fn known_cluster(config: &Arc<BrokerConfig>) -> Result<Option<C
     let found = tokio::task::spawn_blocking(move || {
         for dir in &config.log_dirs {
             let found = match meta_properties::load(dir) {
-                // On a failing disk; opening the directories says what becomes of it.
+                // Skip a failing disk. Opening the directories handles it.
                 Err(MetaPropertiesError::Io { .. }) => continue,
                 found => found?,
             };
@@ -81,7 +81,7 @@ pub(super) async fn known_cluster(config: &Arc<BrokerConfig>) -> Result<Option<C
     Ok(found.await??)
 }
 
-/// Notes that the controller knows of what may be lost, once the registration that told it is committed.
+/// Waits until the registration is committed, then records that the controller knows about any possible data loss.
 pub(super) async fn note_registration(
     logs: Arc<LogManager>,
     mut broker_epoch: watch::Receiver<Option<BrokerEpoch>>,

@@ -22,7 +22,7 @@ use crate::listener::{
 };
 use crate::login;
 
-/// Serves ports until it is dropped; the ports stay bound for whoever serves them next.
+/// Serves the ports until it is dropped. They stay bound for the real servers.
 #[derive(Debug)]
 pub(super) struct EarlyPorts {
     metrics: PrometheusHandle,
@@ -32,7 +32,7 @@ pub(super) struct EarlyPorts {
 }
 
 impl EarlyPorts {
-    /// For the run that `identity` names; its directory may not be known yet.
+    /// Creates the servers for the process that `identity` names. Its directory id may not be known yet.
     pub(super) fn new(metrics: PrometheusHandle, identity: NodeIdentity) -> Self {
         let stop = CancellationToken::new();
         Self {
@@ -43,12 +43,12 @@ impl EarlyPorts {
         }
     }
 
-    /// Which run this is.
+    /// This process's identity.
     pub(super) fn identity(&self) -> Arc<NodeIdentity> {
         Arc::clone(&self.identity)
     }
 
-    /// Serves a client port for now: pages alone, `console` among them. Gives the port back.
+    /// Temporarily serves the HTTP endpoints and `console` on a client port, and returns the port.
     pub(super) fn serve_client(
         &self,
         port: TcpListener,
@@ -65,7 +65,7 @@ impl EarlyPorts {
         self.serve(port, tls, PeerPolicy::Clients, web)
     }
 
-    /// Serves the internal port for now: pages, and who this node is. Gives the port back.
+    /// Temporarily serves the HTTP endpoints and this node's identity on the internal port, and returns the port.
     pub(super) fn serve_internal(
         &self,
         port: TcpListener,
@@ -85,7 +85,7 @@ impl EarlyPorts {
         http::router(self.metrics.clone(), Arc::new(opening), grpc)
     }
 
-    /// Accepts by a second handle to the port's socket, so that the port stays bound when it ends.
+    /// Accepts on a duplicate of the socket, so that the port stays bound when this server stops.
     fn serve(
         &self,
         port: TcpListener,
@@ -108,7 +108,7 @@ impl EarlyPorts {
     }
 }
 
-/// Closes Kafka's connections, as a port that is not open yet would.
+/// Closes Kafka connections immediately, as if the port were not open yet.
 struct ClosedKafkaPort;
 
 impl KafkaService for ClosedKafkaPort {
@@ -168,7 +168,7 @@ mod tests {
             "no login can be checked yet: {response}"
         );
         drop(early);
-        // Still bound: connecting succeeds, into the backlog at least.
+        // The port is still bound, so a connection at least enters the backlog.
         assert!(tokio::net::TcpStream::connect(internal_at).await.is_ok());
     }
 }

@@ -1,7 +1,7 @@
 //! Delays a controlled shutdown while it would leave a partition below `min.insync.replicas`.
 //!
-//! Each broker decides by its own image, so two that are told to stop at the same moment may both go. This covers a
-//! replica that is missing for another reason; whoever restarts brokers still takes one at a time.
+//! Each broker decides from its own image, so two that are stopped at the same moment may both proceed. The delay
+//! protects against a replica that is missing for another reason. Brokers must still be restarted one at a time.
 
 use std::sync::Arc;
 
@@ -43,8 +43,8 @@ pub(super) async fn wait(broker: &BrokerContext, mut status: watch::Receiver<Ses
     warn!(%partitions, "the shutdown waits no longer: these partitions will reject acks=all");
 }
 
-/// Partitions that have too few in-sync replicas without `broker`, and could have enough. One that needs all of its
-/// replicas, such as one with a single replica, gains nothing by waiting.
+/// The partitions that would have too few in-sync replicas without `broker`, and could gain enough. Waiting does not
+/// help a partition that needs all of its replicas, such as one with a single replica.
 fn needed_by(image: &ClusterImage, broker: BrokerId) -> Vec<TopicPartition> {
     let is_needed = |tp: &TopicPartition| {
         let (Some(topic), Some(partition)) = (image.topics.get(&tp.topic_id), image.partition(*tp)) else {
@@ -59,7 +59,7 @@ fn needed_by(image: &ClusterImage, broker: BrokerId) -> Vec<TopicPartition> {
     replicas.copied().filter(is_needed).collect()
 }
 
-/// `orders-0 and 11 more`, for the log; `None` where there are none.
+/// A summary for the log, such as `orders-0 and 11 more`. `None` if the list is empty.
 fn summary(image: &ClusterImage, partitions: &[TopicPartition]) -> Option<String> {
     let (first, rest) = partitions.split_first()?;
     let first = format!("{}-{}", image.topics.get(&first.topic_id)?.name, first.partition);

@@ -49,10 +49,10 @@ pub use start::StartError;
 /// Why a broker stopped on its own.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Ended {
-    /// It cannot be part of the cluster.
+    /// The cluster rejected the broker's session.
     #[error(transparent)]
     Refused(#[from] SessionRefused),
-    /// There is nothing left that it could serve.
+    /// Every log directory has failed.
     #[error("every log directory has failed: repair or replace the disks, or change log.dirs")]
     NoDirectory,
 }
@@ -66,9 +66,9 @@ pub struct Broker {
     replicas: Arc<ReplicaManager>,
     fetchers: Arc<FetcherManager>,
     ports: Ports,
-    /// Cancelled when an administrator asks this broker to end.
+    /// Cancelled when an administrator requests this broker's shutdown.
     shutdown_requested: CancellationToken,
-    /// Ends everything that ends after the logs are closed.
+    /// Stops the tasks that run until after the logs are closed.
     stop: DropGuard,
 }
 
@@ -83,7 +83,7 @@ struct Ports {
 }
 
 impl Broker {
-    /// What the broker's handlers see.
+    /// The context that request handlers use.
     pub fn context(&self) -> &BrokerContext {
         &self.context
     }
@@ -98,14 +98,15 @@ impl Broker {
         self.ports.internal
     }
 
-    /// How the broker stands with the controller, now and later.
+    /// Subscribes to the status of the broker's session with the controller.
     pub fn status(&self) -> watch::Receiver<SessionStatus> {
         self.session.status()
     }
 
-    /// Runs until `shutdown`, or until an administrator asks this broker to end, then leaves in order: a controlled shutdown, bounded by
-    /// `shutdown_min_isr_wait` and then `controlled_shutdown_timeout`. Ends by itself, just as orderly, where the broker
-    /// cannot be part of the cluster, and where every log directory has failed; the error says why.
+    /// Runs until `shutdown` is cancelled or an administrator requests a shutdown. It then performs a controlled
+    /// shutdown, bounded by `shutdown_min_isr_wait` and then `controlled_shutdown_timeout`.
+    ///
+    /// If the cluster rejects the broker or every log directory fails, it closes cleanly and returns the reason.
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), Ended> {
         let status = self.status();
         let may_leave = async {
@@ -155,14 +156,14 @@ impl Broker {
         let epoch: Option<BrokerEpoch> = *context.broker_epoch.borrow();
         let closed = tokio::task::spawn_blocking(move || logs.close(epoch));
         finished("closing of logs", closed).await;
-        // The session and the internal port end last: until here the controller sees a live broker.
+        // The session and the internal port stop last, so the controller sees a live broker until now.
         drop(stop);
         finished("internal port", ports.internal_server).await;
         info!("broker stopped");
     }
 }
 
-/// Waits until no log directory can be used any more.
+/// Waits until every log directory has failed.
 async fn no_directory_left(replicas: &ReplicaManager) {
     let mut failures = replicas.failures();
     while !replicas.has_no_directory() {

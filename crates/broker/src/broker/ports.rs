@@ -27,9 +27,9 @@ pub(super) struct BoundPort {
 /// All ports of a broker.
 pub(super) struct BoundPorts {
     pub(super) internal: BoundPort,
-    /// Whom the internal port serves.
+    /// The peers that the internal port accepts.
     pub(super) audience: PeerPolicy,
-    /// By the names of their listeners.
+    /// The client ports, with their listener names.
     pub(super) clients: Vec<(String, BoundPort)>,
 }
 
@@ -61,7 +61,7 @@ impl BoundPorts {
         })
     }
 
-    /// Has them served for as long as `early` is there.
+    /// Serves the ports through `early` until it is dropped.
     pub(super) fn serve_early(
         mut self,
         early: &EarlyPorts,
@@ -84,7 +84,7 @@ impl BoundPorts {
         Ok(Self { clients, ..self })
     }
 
-    /// What clients are told of the listeners, with the ports that were bound where 0 stands.
+    /// The advertised listeners, with port 0 replaced by the bound port.
     pub(super) fn advertised(&self, endpoints: &[Endpoint]) -> Vec<Listener> {
         let port_of = |name: &str| {
             let port = self.clients.iter().find(|(listener, _)| listener == name);
@@ -114,13 +114,13 @@ impl BoundPorts {
         with_tls.collect()
     }
 
-    /// Where other nodes reach the internal port.
+    /// The advertised address of the internal port.
     pub(super) fn internal_address(&self, advertised: &HostPort) -> String {
         with_port(advertised, self.internal.address.port()).to_string()
     }
 }
 
-/// A client listener's keys and certificates.
+/// Loads a client listener's TLS keys and certificates.
 fn tls(listener: &ListenerConfig) -> Result<Tls, StartError> {
     let Some(settings) = &listener.tls else {
         return Ok(Tls::Never);
@@ -137,7 +137,7 @@ fn with_port(address: &HostPort, bound: u16) -> HostPort {
     HostPort::new(address.host.as_str(), port)
 }
 
-/// The internal port serves whoever reaches it.
+/// Warns if the unauthenticated internal port is reachable from other machines.
 fn warn_of_exposure(address: &SocketAddr) {
     if !address.ip().is_loopback() {
         warn!(

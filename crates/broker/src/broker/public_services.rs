@@ -13,9 +13,9 @@ use crate::grpc_admin::AdminService;
 use crate::grpc_records::RecordsService;
 use crate::session::SessionStatus;
 
-/// Services that clients may know of, by their full names.
+/// The full names of the services that reflection lists.
 const PUBLIC: [&str; 3] = ["ottla.v1.Admin", "ottla.v1.Records", "grpc.health.v1.Health"];
-/// Those whose health can be asked for: the whole server's, under the empty name, and our own.
+/// The services that report health. The empty name stands for the whole server.
 const WATCHED: [&str; 3] = ["", "ottla.v1.Admin", "ottla.v1.Records"];
 
 /// `admin`, `records`, health, and reflection (v1 and v1alpha: older grpcurl knows only the latter).

@@ -22,7 +22,7 @@ pub(super) enum InitialSync {
     NotBegun,
     /// This many replicas are catching up. They are not named, because `/readyz` is unauthenticated.
     Behind(usize),
-    /// Final.
+    /// The replicas have caught up. This state is final.
     Done,
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn follow_initial_sync(
     mut open: watch::Receiver<bool>,
     sync: watch::Sender<InitialSync>,
 ) -> Result<(), watch::error::RecvError> {
-    // From here on the image has this run's registration, which took the last run out of every ISR.
+    // From here on, the image has this process's registration, which removed the previous process from every ISR.
     open.wait_for(|open| *open).await?;
     let (mut images, mut failures) = (broker.images.subscribe(), broker.replicas.failures());
     let mut pending = PendingReplicas::of(broker.config.node_id, &broker.images.current());
@@ -81,7 +81,7 @@ pub(super) async fn follow_initial_sync(
     }
 }
 
-/// What the broker knows of its disks beyond the metadata.
+/// The disk faults that the broker knows locally, in addition to the metadata.
 #[derive(Debug, Default)]
 struct DiskFaults {
     failed_replicas: BTreeSet<TopicPartition>,
@@ -104,7 +104,7 @@ impl PendingReplicas {
         }
     }
 
-    /// Forgets those that are in sync or gone. Returns those of the rest that are worth waiting for.
+    /// Drops the replicas that are in sync or removed. Returns the remaining ones that readiness should wait for.
     fn advance(&mut self, image: &ClusterImage, faults: &DiskFaults) -> Vec<TopicPartition> {
         let me = self.broker;
         self.replicas.retain(|&tp| {
@@ -134,7 +134,8 @@ impl PendingReplicas {
         let can_write = me.has_online(directory) && !faults.full_directories.contains(&directory);
         // The entry that unfences this broker may make it the leader, and may not be applied yet.
         let has_source = partition.leader.is_some() || me.fenced;
-        // The partition has its replication factor without a replica that is being added, which may take hours.
+        // Skip a replica that a reassignment is adding. It may take hours, and the partition has its replication factor
+        // without it.
         can_write && has_source && !partition.adding.contains(&me.id)
     }
 }

@@ -23,7 +23,8 @@ use crate::clock::{self, ClusterClock};
 use crate::identity::NodeIdentity;
 use crate::session::ImageConsumer;
 
-/// Strays that a heartbeat reports per log directory. The controller counts the others as used space.
+/// The maximum number of stray replicas that a heartbeat reports per log directory. The controller counts the others as
+/// used space.
 const REPORTED_STRAYS: usize = 100;
 
 /// Applies images to the replicas.
@@ -35,12 +36,12 @@ pub(super) struct Reconciler {
     pub(super) failed_once: FailedReplicas,
     /// Whether the log directories carry the cluster's id.
     pub(super) directories_named: AtomicBool,
-    /// What they remember of what the controllers said.
+    /// The controller-related state stored in the log directories.
     pub(super) memory: Arc<DirectoryMemory>,
 }
 
 impl Reconciler {
-    /// Writes the cluster id into directories that this broker formatted before it met its quorum.
+    /// Writes the cluster id to directories that this broker formatted before it first reached the quorum.
     async fn name_directories(&self) {
         let Some(cluster_id) = self.identity.cluster_id().cloned() else {
             return;
@@ -49,8 +50,8 @@ impl Reconciler {
         let named = tokio::task::spawn_blocking(move || logs.set_cluster_id(&cluster_id)).await;
         match named {
             Ok(Ok(())) => self.directories_named.store(true, Ordering::Relaxed),
-            // Tried again with the next image. Until then the directory could be mistaken for another
-            // cluster's at the next start, which is refused there.
+            // The next image triggers a retry. Until then, the next start could mistake the directory for another
+            // cluster's, and would reject it.
             Ok(Err(error)) => error!(%error, "the cluster id could not be written to the log directories"),
             Err(error) => error!(%error, "the cluster id could not be written to the log directories"),
         }
@@ -64,7 +65,7 @@ impl ImageConsumer for Reconciler {
         newer: Arc<ClusterImage>,
         epoch: BrokerEpoch,
     ) -> BoxFuture<'a, ()> {
-        // Before anything is waited for: who resigns from now on does not lead by this image.
+        // Take the lease before the first await, so that a later resignation stops this image from granting leadership.
         let lease = self.replicas.lease();
         async move {
             if !self.directories_named.load(Ordering::Relaxed) {

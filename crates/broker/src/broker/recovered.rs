@@ -13,12 +13,12 @@ use tokio::sync::mpsc;
 pub(super) fn bring_back(logs: &LogManager, replicas: &Arc<ReplicaManager>) {
     let (opened, mut recovered) = mpsc::unbounded_channel();
     logs.on_replica_recovered(move |tp| {
-        // Nobody listens any more: the broker ends.
+        // The receiver is gone only during shutdown.
         let _ = opened.send(tp);
     });
     let replicas: Weak<ReplicaManager> = Arc::downgrade(replicas);
     tokio::spawn(async move {
-        /// As many as are taken at once.
+        /// The maximum number of replicas handled at once.
         const BATCH: usize = 1024;
         let mut some = Vec::new();
         while recovered.recv_many(&mut some, BATCH).await > 0 {

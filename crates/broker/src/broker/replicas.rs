@@ -1,4 +1,4 @@
-//! The replicas, and the streams on which they follow and are followed.
+//! Starts the replica manager and both sides of the replication streams.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use super::{StartError, recovered};
 use crate::directory_channel::ControllerDirectoryChannel;
 use crate::isr_channel::ControllerIsrChannel;
 
-/// High-watermark hints, within the first log directory.
+/// The name of the high-watermark hint store in the first log directory.
 const HINTS: &str = "hints";
 
-/// The replicas of a broker, which lead or follow once there is an image that says so.
+/// A broker's replication components. Replicas start to lead or follow when an image assigns their roles.
 pub(super) struct Replicas {
     pub(super) manager: Arc<ReplicaManager>,
     pub(super) fetchers: Arc<FetcherManager>,

@@ -38,13 +38,13 @@ pub(super) struct Serving {
     pub(super) context: Arc<BrokerContext>,
     pub(super) metrics: MetricsPage,
     pub(super) status: watch::Receiver<SessionStatus>,
-    /// False until the broker was ready for the first time.
+    /// False until the broker first becomes ready.
     pub(super) open: watch::Receiver<bool>,
     pub(super) initial_sync: watch::Receiver<InitialSync>,
 }
 
 impl Serving {
-    /// Serves all ports. Those for clients end before the internal one.
+    /// Serves all ports. The client ports stop before the internal one.
     pub(super) fn start(
         &self,
         ports: BoundPorts,
@@ -64,7 +64,7 @@ impl Serving {
         })
     }
 
-    /// The pages of a port, and `grpc` beside them.
+    /// The router for a port's HTTP endpoints and `grpc`.
     fn web(&self, listener: &str, grpc: Routes) -> Router {
         let (status, sync) = (self.status.clone(), self.initial_sync.clone());
         let ready = Arc::new(move || readiness(*status.borrow(), *sync.borrow()));
@@ -116,7 +116,7 @@ impl Serving {
         tokio::spawn(listener::serve(port.socket, services, gate, stop))
     }
 
-    /// Who checks logins at a listener that has them.
+    /// The credential verifier for a listener, if it uses SASL.
     fn verifier(&self, listener: &str) -> Result<Option<Arc<Verifier>>, StartError> {
         let mut listeners = self.context.config.listeners.iter();
         let sasl = listeners

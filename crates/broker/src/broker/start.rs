@@ -60,16 +60,16 @@ pub enum StartError {
     /// A listener's keys or certificates cannot be used.
     #[error("listener {listener}: {source}")]
     Tls {
-        /// Its name.
+        /// The listener's name.
         listener: String,
-        /// What is wrong with them.
+        /// The TLS error.
         #[source]
         source: TlsError,
     },
     /// A listener has no keys to verify tokens with.
     #[error("listener {listener}: {why}")]
     Login {
-        /// Its name.
+        /// The listener's name.
         listener: String,
         /// What is missing.
         why: String,
@@ -83,7 +83,7 @@ pub enum StartError {
     /// A thread could not be spawned, or a socket's address could not be read.
     #[error("the system refuses: {0}")]
     System(#[from] std::io::Error),
-    /// The compiled-in service descriptors do not fit each other.
+    /// The compiled-in service descriptors are inconsistent.
     #[error("service descriptors: {0}")]
     Reflection(#[from] tonic_reflection::server::Error),
     /// Opening the logs ended in a panic.
@@ -102,14 +102,14 @@ pub(super) struct Base {
     pub(super) broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
     pub(super) clock: ClusterClock,
     pub(super) started: Instant,
-    /// Ends everything that ends after the logs are closed.
+    /// Stops the tasks that run until after the logs are closed.
     pub(super) stop: CancellationToken,
 }
 
 impl Broker {
-    /// Starts a broker: returns once its ports are bound, its logs are open and its session is being
-    /// established. `incarnation` is the process's own, shared with a controller in it; `metrics` renders
-    /// the process's recorder.
+    /// Starts a broker. Returns once its ports are bound, its logs are open and its session has begun to connect.
+    /// `incarnation` identifies the process, and is shared with any controller in it. `metrics` renders the process's
+    /// recorder.
     pub async fn start(
         config: BrokerConfig,
         incarnation: IncarnationId,
@@ -137,7 +137,7 @@ impl Broker {
         let shutdown_requested = CancellationToken::new();
         let context = base.coordinate(&disks, &replicas, &ports, &shutdown_requested);
 
-        // From here on the ports are served for good.
+        // The real servers take over the ports from here.
         drop(early);
         let open = watch::Sender::new(false);
         let serving = Serving {
@@ -155,7 +155,7 @@ impl Broker {
             base.stop.child_token(),
         ));
         let ports = serving.start(ports, &base, replicas.leaders)?;
-        // Weak: the replicas hold the logs.
+        // A weak reference avoids a cycle, because the replicas own the logs.
         let bounds = Arc::downgrade(&replicas.manager);
         disks
             .logs
@@ -199,7 +199,7 @@ impl Base {
         }
     }
 
-    /// Begins the session with the active controller. `epoch` is told of each registration.
+    /// Starts the session with the active controller. `epoch` receives the broker epoch of each registration.
     fn join_cluster(
         &self,
         disks: &Disks,
@@ -232,7 +232,7 @@ impl Base {
         session::start(parts, self.stop.child_token())
     }
 
-    /// What the broker says of itself when it registers.
+    /// The details that the broker sends when it registers.
     fn introduction(&self, disks: &Disks, ports: &BoundPorts) -> Introduction {
         let (config, report) = (&self.config, &disks.report);
         let log_dirs = disks.logs.online_directories();
@@ -341,7 +341,7 @@ impl Base {
             .with(traffic)
     }
 
-    /// How far the replicas have caught up, now and later.
+    /// Starts tracking the replicas' initial sync, and subscribes to its progress.
     fn watch_initial_sync(
         &self,
         context: &Arc<BrokerContext>,
@@ -353,7 +353,7 @@ impl Base {
         watched
     }
 
-    /// Keeps what the log directories remember of the cluster.
+    /// Starts the tasks that update the cluster state stored in the log directories.
     fn keep_up(&self, disks: &Disks) {
         let registered = self.broker_epoch.clone();
         let noted = note_registration(Arc::clone(&disks.logs), registered, self.stop.child_token());

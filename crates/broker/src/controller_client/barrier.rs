@@ -14,9 +14,10 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{ControllerClient, Repeat, Visibility};
 
-/// For the controller's response and this broker's catching up together.
+/// The combined timeout for the controller's response and for this broker to catch up.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// After a failure, calls fail at once for this long: a request about many groups must not wait once for each.
+/// After a failure, calls fail immediately for this long, so that a request for many groups does not wait once per
+/// group.
 const BACKOFF: Duration = Duration::from_millis(100);
 
 /// The broker could not confirm in time that its metadata is current.
@@ -67,7 +68,7 @@ impl ControllerClient {
             return Ok(offset);
         }
         let sent = Instant::now();
-        // Controllers of every release decide this request, and it changes nothing.
+        // Controllers of every release support this request, and it changes nothing.
         let request = AlterConfigsRequest {
             validate_only: true,
             ..AlterConfigsRequest::default()

@@ -4,7 +4,7 @@ use protocol::ErrorCode;
 
 use super::LocateError;
 
-/// A call to the active controller that brought no result.
+/// A failed call to the active controller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ControllerError {
     /// No active controller was reached before the deadline. The request was not sent.
@@ -20,7 +20,7 @@ pub enum ControllerError {
     /// The controller rejected the whole request.
     #[error("{message}")]
     Refused {
-        /// Kafka's code for it.
+        /// The Kafka error code.
         code: ErrorCode,
         /// The controller's error message.
         message: String,

@@ -25,14 +25,13 @@ use super::voter_notes::{VoterAddress, VoterCache};
 use crate::config::ControllerVoter;
 use crate::identity::NodeIdentity;
 
-/// How long one voter may take to answer a probe.
+/// The timeout for probing one voter.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
-/// After the first voter that names an active controller, how long the others may still contradict it
-/// with a later epoch.
+/// After one voter names an active controller, how long to wait for others to report a later epoch.
 const PROBE_SETTLE: Duration = Duration::from_millis(50);
-/// How long a connection to a controller may take.
+/// The timeout for connecting to a controller.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often a person is told that a controller refuses this node.
+/// The minimum interval between warnings that a controller rejects this node.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(10);
 
 /// A controller that was reported to be active in `epoch`.
@@ -59,25 +58,25 @@ impl ActiveController {
 /// Why no active controller was found.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LocateError {
-    /// No voter that answered knows an active controller.
+    /// No responding voter knows an active controller.
     #[error(
         "no active controller: {answered} of {voters} controllers answered, none knows who is active{refused}",
         refused = refused.as_ref().map_or_else(String::new, |refused| format!("; {refused}"))
     )]
     NoneActive {
-        /// Voters that answered.
+        /// The number of voters that responded.
         answered: usize,
-        /// Voters that were asked.
+        /// The number of voters that were probed.
         voters: usize,
-        /// What one of them said that refuses this node, while the others may still take it.
+        /// One voter's rejection of this node, if any. The others may still accept it.
         refused: Option<VoterRejection>,
     },
-    /// A majority of the voters refuses this node, so no quorum can take it.
+    /// A majority of the voters rejects this node, so no quorum can accept it.
     #[error("most controllers refuse this node; controller {voter}: {reason}")]
     Refused {
-        /// One of them, and where it was asked.
+        /// The id and address of one rejecting voter.
         voter: String,
-        /// Its sentence.
+        /// Its error message.
         reason: String,
     },
 }
@@ -86,9 +85,9 @@ pub enum LocateError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("controller {voter} refuses this node: {reason}")]
 pub struct VoterRejection {
-    /// The voter, and where it was asked.
+    /// The voter's id and address.
     pub voter: String,
-    /// Its sentence.
+    /// Its error message.
     pub reason: String,
 }
 
@@ -112,9 +111,9 @@ struct Known {
     channels: HashMap<String, Channel>,
     active: Option<ActiveController>,
     highest_epoch: LeaderEpoch,
-    /// Where a voter itself has answered.
+    /// The address at which each voter responded directly.
     reached: HashMap<BrokerId, String>,
-    /// Where a controller was last given up.
+    /// The address at which each controller last failed.
     given_up: HashMap<BrokerId, String>,
     complain_at: Option<Instant>,
     /// This broker's internal address, which is sent with each probe.
@@ -122,25 +121,25 @@ struct Known {
 }
 
 impl Inner {
-    /// Where a voter is by better evidence than what somebody told; `None` where there is none.
+    /// A voter's directly confirmed or configured address, which takes precedence over one that other nodes report.
     fn address_of(&self, known: &Known, id: BrokerId) -> Option<String> {
         if let Some(reached) = known.reached.get(&id) {
             return Some(reached.clone());
         }
         let configured = self.configured.iter().find(|voter| voter.id == id)?;
-        // This node's own configuration, unless it has just failed: then what is told takes its turn.
+        // Use the configured address, unless it just failed. In that case the reported address is tried next.
         let configured = configured.address.clone();
         (known.given_up.get(&id) != Some(&configured)).then_some(configured)
     }
 }
 
 impl ControllerLocator {
-    /// Over the voters of `controller.quorum.voters`.
+    /// Creates a locator for the voters in `controller.quorum.voters`.
     pub fn new(identity: Arc<NodeIdentity>, voters: Vec<ControllerVoter>) -> Self {
         Self::with_notes(identity, voters, Arc::default())
     }
 
-    /// Over these and the voters that `notes` remember.
+    /// Creates a locator for the configured voters and those cached in `notes`.
     pub fn with_notes(
         identity: Arc<NodeIdentity>,
         voters: Vec<ControllerVoter>,
@@ -172,17 +171,17 @@ impl ControllerLocator {
         known.highest_epoch = LeaderEpoch::default();
     }
 
-    /// The quorum says who votes now.
+    /// Updates the voter set from the quorum's report.
     pub fn learn_voters(&self, told: &[QuorumVoter]) {
         let voters = VoterAddress::of(told);
         let notes = Arc::clone(&self.inner.notes);
         if !voters.is_empty() && notes.take_on(voters) {
-            // Nobody waits for it: it may be a slow disk.
+            // Write in the background, because the disk may be slow.
             tokio::task::spawn_blocking(move || notes.write());
         }
     }
 
-    /// Whom to ask: who votes as far as is known, and whom the configuration names beside.
+    /// The voters to probe: the last reported set, plus the configured ones.
     fn voters(&self) -> Vec<VoterAddress> {
         let mut voters = self.inner.notes.latest();
         for configured in &self.inner.configured {
@@ -193,8 +192,8 @@ impl ControllerLocator {
         voters
     }
 
-    /// Each voter once, at the address where it last answered. Controllers that were removed may still stand in
-    /// the configuration, so that counts only until the quorum has named its voters.
+    /// Each voter once, at the address where it last responded. The configuration may still list removed controllers,
+    /// so it is used only until the quorum has reported its voters.
     pub(crate) fn quorum(&self) -> Vec<VoterAddress> {
         let mut voters = self.inner.notes.latest();
         if voters.is_empty() {
@@ -214,7 +213,7 @@ impl ControllerLocator {
         self.inner.known.lock().active.clone()
     }
 
-    /// Somebody says who is active. News of an earlier epoch than one already known is dropped.
+    /// Records a hint about the active controller. Hints from an epoch older than the known one are ignored.
     pub fn learn(&self, address: &ControllerAddress) {
         let mut known = self.inner.known.lock();
         if address.epoch < known.highest_epoch.get() || address.address.is_empty() {
@@ -228,7 +227,7 @@ impl ControllerLocator {
         known.active = Some(active);
     }
 
-    /// `controller` did not answer, or said that it is not active: look again before the next call.
+    /// Forgets `controller` after it failed to respond or reported that it is not active. The next call probes again.
     pub fn forget(&self, controller: &ActiveController) {
         let mut known = self.inner.known.lock();
         if known.active.as_ref() == Some(controller) {
@@ -238,7 +237,7 @@ impl ControllerLocator {
         }
     }
 
-    /// The active controller: the known one, else what the voters say.
+    /// Returns the known active controller, or else probes the voters.
     pub async fn find(&self) -> Result<ActiveController, LocateError> {
         match self.known_active() {
             Some(active) => Ok(active),
@@ -246,7 +245,7 @@ impl ControllerLocator {
         }
     }
 
-    /// The connection to a controller; made on first use, and again after it broke.
+    /// The channel to a controller. It connects on first use and reconnects after a failure.
     pub fn channel(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
         let mut known = self.inner.known.lock();
         if let Some(channel) = known.channels.get(address) {
@@ -254,7 +253,7 @@ impl ControllerLocator {
         }
         let endpoint = Dialer::endpoint(address)?
             .connect_timeout(CONNECT_TIMEOUT)
-            // A controller whose machine is gone says no goodbye; its connection must not linger.
+            // Keepalives detect a dead machine, which never closes its connection.
             .http2_keep_alive_interval(Duration::from_secs(2))
             .keep_alive_timeout(Duration::from_secs(2))
             .keep_alive_while_idle(true);
@@ -270,13 +269,13 @@ impl ControllerLocator {
         let mut answered = 0;
         let mut refusals = Vec::new();
         let mut found = false;
-        // Voters that have said themselves that they are active.
+        // The voters that reported themselves as active.
         let mut confirmed = Vec::new();
         while let Ok(Some((voter, answer))) = timeout_at(until, probes.next()).await {
             match answer {
                 Ok(reply) => {
                     answered += 1;
-                    // A replaced controller may answer under the id of its successor, at another address.
+                    // A replaced controller may respond under its successor's id, at another address.
                     let hinted = reply.active_controller.as_ref();
                     let is_active = hinted.is_some_and(|active| active.node_id == voter.id.get());
                     let is_removed = reply.quorum.as_ref().is_some_and(|quorum| quorum.removed);
@@ -310,14 +309,14 @@ impl ControllerLocator {
         }
     }
 
-    /// A voter has answered where it was asked.
+    /// Records that a voter responded at this address.
     fn reached(&self, voter: &VoterAddress) {
         let mut known = self.inner.known.lock();
         known.reached.insert(voter.id, voter.address.clone());
         known.given_up.remove(&voter.id);
     }
 
-    /// Tells a person that a voter refuses, now and then.
+    /// Logs a rate-limited warning about a voter's rejection.
     fn complain(&self, refusal: &VoterRejection) {
         let mut known = self.inner.known.lock();
         if known.complain_at.is_none_or(|at| at <= Instant::now()) {
@@ -350,7 +349,7 @@ impl ControllerLocator {
     }
 }
 
-/// What it means that no active controller was found.
+/// The error for a probe round that found no active controller.
 fn verdict(answered: usize, voters: usize, mut refusals: Vec<VoterRejection>) -> LocateError {
     let is_majority = refusals.len() > voters / 2;
     let refused = (!refusals.is_empty()).then(|| refusals.swap_remove(0));
@@ -424,7 +423,7 @@ mod tests {
             locator.learn(told);
             locator.known_active().expect("somebody is active")
         };
-        // The others still name the address of the quorum's first days.
+        // The other voters still report the original address.
         assert_eq!(active(&address(101, 5)).address, "file:101");
         locator.forget(&active(&address(101, 5)));
         assert_eq!(

@@ -41,25 +41,25 @@ use crate::session::ImageStore;
 
 /// The largest message from a controller.
 const MAX_MESSAGE_BYTES: usize = 16 << 20;
-/// The first pause before a controller is asked again; it doubles up to [`RETRY_PAUSE_MAX`].
+/// The initial retry delay. It doubles up to [`RETRY_PAUSE_MAX`].
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// Whether a request may be retried even though the first attempt may have been applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Repeat {
-    /// Twice is as good as once.
+    /// The request is idempotent.
     Harmless,
-    /// Twice is not once.
+    /// The request is not idempotent.
     Never,
 }
 
 /// Whether the caller waits until the result is visible in this broker's metadata.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Visibility {
-    /// The answer is enough.
+    /// Return as soon as the response arrives.
     Answer,
-    /// This broker's own image has the offset that the answer names.
+    /// Wait until this broker's image has reached the response's committed offset.
     OwnImage,
 }
 
@@ -68,7 +68,7 @@ trait Reply {
     fn header(&self) -> Option<&ControllerReplyHeader>;
 }
 
-/// Calls to the active controller. A clone is a handle to the same connections.
+/// The client for the active controller. Clones share the connections.
 #[derive(Clone, Debug)]
 pub struct ControllerClient {
     locator: ControllerLocator,
@@ -109,7 +109,7 @@ macro_rules! calls {
 }
 
 calls! {
-    /// Creates topics. The deadline must leave the controller its `timeout_ms`.
+    /// Creates topics. The deadline must be later than the request's `timeout_ms`.
     create_topics(CreateTopicsRequest) -> CreateTopicsReply, Never, OwnImage;
     /// Deletes topics.
     delete_topics(DeleteTopicsRequest) -> DeleteTopicsReply, Never, OwnImage;
@@ -117,39 +117,39 @@ calls! {
     create_partitions(CreatePartitionsRequest) -> CreatePartitionsReply, Never, OwnImage;
     /// Sets and removes configuration keys.
     alter_configs(AlterConfigsRequest) -> AlterConfigsReply, Never, OwnImage;
-    /// Elects preferred leaders, or any where unclean election is asked for.
+    /// Elects preferred leaders, or any replica if an unclean election is requested.
     elect_leaders(ElectLeadersRequest) -> ElectLeadersReply, Never, OwnImage;
-    /// Elects replicas that an operator has chosen. A partition that has changed by it is left alone the second time.
+    /// Elects replicas that an operator has chosen. Repeating the request skips partitions that it already changed.
     recover_partitions(RecoverPartitionsRequest) -> RecoverPartitionsReply, Never, OwnImage;
-    /// Exchanges the replicas of partitions. What is under way already is not begun twice.
+    /// Starts or cancels reassignments. One that is already running is not started again.
     alter_partition_reassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsReply, Harmless, OwnImage;
-    /// Proposes in-sync sets. A compare-and-set: the second of two equal ones changes nothing.
+    /// Proposes ISR changes. This is a compare-and-set, so a duplicate has no effect.
     alter_partitions(AlterPartitionsRequest) -> AlterPartitionsReply, Harmless, Answer;
-    /// Tells in which directories replicas lie. Saying it twice changes nothing.
+    /// Reports which log directories hold which replicas. Idempotent.
     assign_directories(AssignDirectoriesRequest) -> AssignDirectoriesReply, Harmless, Answer;
-    /// Takes a block of producer ids. A block whose answer was lost is never used by anybody.
+    /// Allocates a block of producer ids. A block whose response was lost is never used.
     allocate_producer_ids(AllocateProducerIdsRequest) -> AllocateProducerIdsReply, Harmless, Answer;
-    /// Has a broker hand over what it holds, or take part again. Saying it twice changes nothing.
+    /// Starts or stops draining a broker. Idempotent.
     drain_broker(DrainBrokerRequest) -> DrainBrokerReply, Harmless, OwnImage;
-    /// What the controller moves by itself; changes nothing.
+    /// Describes the balancer's automatic reassignments. Read-only.
     describe_balance(DescribeBalanceRequest) -> DescribeBalanceReply, Harmless, Answer;
-    /// Forgets a broker that will not come back.
+    /// Removes the registration of a broker that will not return.
     unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerReply, Never, OwnImage;
-    /// Finalizes feature levels. Finalizing one twice changes nothing.
+    /// Finalizes feature levels. Idempotent.
     update_features(UpdateFeaturesRequest) -> UpdateFeaturesReply, Harmless, OwnImage;
-    /// Adds ACLs. Adding one twice changes nothing.
+    /// Adds ACLs. Idempotent.
     create_acls(CreateAclsRequest) -> CreateAclsReply, Harmless, OwnImage;
-    /// Removes ACLs. The answer names them, and a second one would not.
+    /// Removes ACLs. It is not retried, because a second response would not list the removed ACLs.
     delete_acls(DeleteAclsRequest) -> DeleteAclsReply, Never, OwnImage;
     /// Sets and removes users' credentials.
     alter_scram_credentials(AlterScramCredentialsRequest) -> AlterScramCredentialsReply, Never, OwnImage;
-    /// Sets and removes quotas. Doing it twice changes nothing.
+    /// Sets and removes quotas. Idempotent.
     alter_client_quotas(AlterClientQuotasRequest) -> AlterClientQuotasReply, Harmless, OwnImage;
-    /// Adds a controller to the quorum. Adding one twice changes nothing.
+    /// Adds a controller to the quorum. Idempotent.
     add_voter(AddVoterRequest) -> AddVoterReply, Harmless, Answer;
-    /// Removes a controller from the quorum. The second answer would be that it is not there.
+    /// Removes a controller from the quorum. It is not retried, because a second attempt would report an unknown voter.
     remove_voter(RemoveVoterRequest) -> RemoveVoterReply, Never, Answer;
-    /// Describes the quorum; changes nothing.
+    /// Describes the quorum. Read-only.
     describe_quorum(DescribeQuorumRequest) -> DescribeQuorumReply, Harmless, Answer;
 }
 
@@ -184,7 +184,7 @@ impl ControllerClient {
         .await
     }
 
-    /// Over the controllers that `locator` finds, for a broker whose own view is `images`.
+    /// Creates a client for the controllers that `locator` finds. `images` is this broker's metadata.
     pub fn new(locator: ControllerLocator, images: ImageStore) -> Self {
         Self {
             locator,
@@ -193,7 +193,7 @@ impl ControllerClient {
         }
     }
 
-    /// Who is believed to be the active controller.
+    /// The last known active controller.
     pub fn known_active(&self) -> Option<ActiveController> {
         self.locator.known_active()
     }
@@ -263,7 +263,7 @@ impl ControllerClient {
         Err(ControllerError::Unreachable(why))
     }
 
-    /// Reads the header of a reply: done at an offset, refused, or not the active controller.
+    /// Interprets a reply's header: success at an offset, a rejection, or a controller that is not active.
     fn judge(&self, reply: &impl Reply, asked: &ActiveController) -> Result<Verdict, ControllerError> {
         let header = reply
             .header()
@@ -295,7 +295,7 @@ enum Verdict {
     AskAgain,
 }
 
-/// Whether the failure was to connect, so that the controller never saw the request.
+/// Whether the connection attempt failed, so that the controller never saw the request.
 fn nothing_was_sent(status: &tonic::Status) -> bool {
     let mut cause = status.source();
     while let Some(error) = cause {

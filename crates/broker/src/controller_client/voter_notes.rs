@@ -28,7 +28,7 @@ pub struct VoterAddress {
 }
 
 impl VoterAddress {
-    /// Those of whom the quorum tells where they are.
+    /// Converts the reported voters, skipping any without a valid address.
     pub(crate) fn of(told: &[QuorumVoter]) -> Vec<Self> {
         let told = told.iter().map(|voter| Self {
             id: BrokerId(voter.node_id),
@@ -44,12 +44,12 @@ impl VoterAddress {
 pub struct VoterCache {
     files: Vec<PathBuf>,
     noted: Mutex<Vec<VoterAddress>>,
-    /// Writers take turns.
+    /// Serializes file writes.
     writing: Mutex<()>,
 }
 
 impl VoterCache {
-    /// Reads what the directories remember: the first that remembers anything is believed. Blocking.
+    /// Loads the voters from the first directory that has a valid file. Blocking.
     pub fn read(directories: &[PathBuf]) -> Self {
         let files: Vec<PathBuf> = directories.iter().map(|directory| directory.join(FILE)).collect();
         let noted = files
@@ -68,12 +68,12 @@ impl VoterCache {
         }
     }
 
-    /// What was told last.
+    /// The last reported voters.
     pub fn latest(&self) -> Vec<VoterAddress> {
         self.noted.lock().clone()
     }
 
-    /// Goes by these voters from now on. Says whether they are others than before: then there is something to write.
+    /// Replaces the voters in memory. Returns whether they changed and need to be written.
     pub fn take_on(&self, voters: Vec<VoterAddress>) -> bool {
         let mut noted = self.noted.lock();
         let are_others = *noted != voters;
@@ -81,7 +81,7 @@ impl VoterCache {
         are_others
     }
 
-    /// Writes what was told last. Blocking.
+    /// Writes the last reported voters to every directory. Blocking.
     pub fn write(&self) {
         let _turn = self.writing.lock();
         let voters = self.latest().into_iter();
@@ -95,7 +95,7 @@ impl VoterCache {
     }
 }
 
-/// `None`: damaged, or of another version.
+/// Parses the file. Returns `None` if it is corrupt or has another version.
 fn parse(text: &[u8]) -> Option<Vec<VoterAddress>> {
     let mut lines = str::from_utf8(text).ok()?.lines();
     lines.next().filter(|version| *version == VERSION)?;

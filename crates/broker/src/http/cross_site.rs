@@ -82,7 +82,7 @@ fn is_from_other_site<B>(request: &http::Request<B>) -> bool {
     is_browser && !split_authority(host).is_some_and(|(name, _)| is_trusted_host(request, name))
 }
 
-/// Whether nobody outside can make this name lead here. Public DNS serves neither addresses nor names without a dot.
+/// Whether this host name is safe from DNS rebinding. Public DNS cannot redirect an IP address or a name without a dot.
 fn is_trusted_host<B>(request: &http::Request<B>, name: &str) -> bool {
     let names = request.extensions().get::<Names>().cloned().unwrap_or_default();
     !name.contains('.') || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() || names.has(name)

@@ -1,4 +1,4 @@
-//! Pages for programs and people: `/metrics`, `/livez`, `/readyz`, and on client ports the console.
+//! The HTTP endpoints: `/metrics`, `/livez`, `/readyz`, and on client ports the console.
 
 pub(crate) mod console;
 mod cross_site;
@@ -20,7 +20,7 @@ pub use prometheus::{Collector, MetricsPage, TransientSeries, keep_up, recorder}
 /// The media type of Prometheus' text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Whether a node does its work, with a sentence for people.
+/// A node's readiness, with a readable explanation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Readiness {
     /// Whether clients may be sent here.
@@ -29,7 +29,7 @@ pub struct Readiness {
     pub detail: String,
 }
 
-/// Answers whether the node is ready, at any time, at once.
+/// Reports whether the node is ready. It can be called at any time and must not block.
 pub type ReadinessProbe = Arc<dyn Fn() -> Readiness + Send + Sync>;
 
 /// A request extension that decides whether a caller of `/metrics` may read the names of topics and groups. Without it
@@ -45,8 +45,8 @@ struct Pages {
     readiness: ReadinessProbe,
 }
 
-/// The pages of a node, and `grpc` beside them. A path that nobody serves is 404, or UNIMPLEMENTED for a
-/// gRPC call.
+/// Builds the router for a node's HTTP endpoints and `grpc`. An unknown path gives 404, or UNIMPLEMENTED for a gRPC
+/// call.
 pub fn router(
     metrics: impl Into<MetricsPage>,
     readiness: ReadinessProbe,
@@ -70,14 +70,14 @@ async fn metrics_page(State(pages): State<Pages>, request: Request) -> Response 
     let request = tonic::Request::from_http(request.map(drop));
     let policy = request.extensions().get::<MetricNamesPolicy>();
     let with_names = policy.is_some_and(|policy| policy.0(&request));
-    // It takes longer with every replica and open file, so it stays off the threads that answer clients.
+    // Rendering time grows with the number of replicas and open files, so keep it off the async workers.
     match tokio::task::spawn_blocking(move || pages.metrics.render(with_names) + &process::render()).await {
         Ok(page) => ([(header::CONTENT_TYPE, METRICS_TYPE)], page).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }
 
-/// The process runs and answers: that is all that a restart could mend.
+/// Liveness only checks that the process responds, because a restart would fix nothing else.
 async fn livez() -> &'static str {
     "alive\n"
 }

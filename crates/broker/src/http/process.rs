@@ -1,7 +1,7 @@
-//! Metrics of the process itself: start, processor time, memory, open files. Read when `/metrics` is asked for.
+//! Process metrics: start time, CPU time, memory and open files. They are read on each scrape.
 //!
-//! The names are those of Prometheus' process collector behind `ottla_`, so that alert rules need no job name to tell
-//! Ottla's from other programs'.
+//! The names are those of Prometheus' process collector with the prefix `ottla_`, so that alert rules need no job name
+//! to tell them from other programs' metrics.
 
 use std::fmt::Write;
 use std::fs;
@@ -13,12 +13,12 @@ use rustix::time::{ClockId, clock_gettime};
 
 static STARTED: LazyLock<SystemTime> = LazyLock::new(SystemTime::now);
 
-/// Takes the first call for the start of the process.
+/// Records the time of the first call as the process start time.
 pub(super) fn note_start() {
     LazyLock::force(&STARTED);
 }
 
-/// The families in Prometheus' text format, without those that the system does not tell. Blocking.
+/// Renders the metrics in Prometheus' text format, omitting any that the system does not report. Blocking.
 pub(super) fn render() -> String {
     let mut text = String::new();
     let mut family = |name: &str, kind: &str, help: &str, value: Option<f64>| {
@@ -76,7 +76,7 @@ fn resident_bytes() -> Option<u64> {
 
 fn open_descriptors() -> Option<u64> {
     let directory = "/proc/self/fd";
-    // Since Linux 6.2 the directory's size is the count, which spares listing it and takes no descriptor.
+    // Since Linux 6.2 the directory's size is the entry count, so no listing or extra descriptor is needed.
     match fs::metadata(directory).ok()?.len() {
         0 => Some(fs::read_dir(directory).ok()?.count() as u64),
         count => Some(count),

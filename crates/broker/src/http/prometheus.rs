@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::metric_names::NAMES_WITHHELD;
 
-/// Upper bounds of every histogram of seconds: from an fsync on a quiet disk to a request's time-out.
+/// The bucket bounds of all `_seconds` histograms, from an fsync on an idle disk to a request timeout.
 const SECONDS: [f64; 18] = [
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0,
     10.0, 30.0, 60.0,
@@ -25,7 +25,7 @@ pub fn recorder() -> PrometheusRecorder {
         .build_recorder()
 }
 
-/// The page, as it is now. A clone shows the same.
+/// The source of the `/metrics` page. Clones share the metrics.
 #[derive(Clone, Debug)]
 pub struct MetricsPage {
     recorder: PrometheusHandle,
@@ -35,7 +35,7 @@ pub struct MetricsPage {
 /// A source of series that name topics or groups, called at each scrape. Such series must not go to the recorder, which
 /// every caller may read.
 pub trait Collector: std::fmt::Debug + Send + Sync + 'static {
-    /// Whole families in Prometheus' text format; the last line is ended.
+    /// Returns complete metric families in Prometheus' text format, ending with a newline.
     fn collect(&self) -> String;
 }
 
@@ -54,7 +54,7 @@ impl From<PrometheusHandle> for MetricsPage {
 }
 
 impl MetricsPage {
-    /// The page with these behind what it has.
+    /// Adds a collector, whose series follow the existing ones.
     pub fn with(mut self, collector: impl Collector) -> Self {
         self.collectors.push(Arc::new(collector));
         self
@@ -81,12 +81,12 @@ impl MetricsPage {
 }
 
 impl TransientSeries {
-    /// Shows whole families instead of those before; the last line is ended.
+    /// Replaces the series. `families` must be complete metric families and end with a newline.
     pub fn show(&self, families: &str) {
         *self.0.write() = Arc::from(families);
     }
 
-    /// What is shown.
+    /// The current series.
     pub fn text(&self) -> Arc<str> {
         Arc::clone(&self.0.read())
     }
@@ -98,7 +98,7 @@ impl Collector for TransientSeries {
     }
 }
 
-/// A label's value as the format wants it: group ids are whatever clients say, paths whatever people do.
+/// Escapes a label value. Group ids and paths can contain any character.
 pub(crate) fn label_value(value: &str) -> Cow<'_, str> {
     if !value.contains(['\\', '"', '\n']) {
         return Cow::Borrowed(value);
@@ -107,7 +107,7 @@ pub(crate) fn label_value(value: &str) -> Cow<'_, str> {
     Cow::Owned(escaped.replace('\n', r"\n"))
 }
 
-/// Folds samples into histograms until `stop`, so that memory stays bounded where nobody scrapes.
+/// Folds samples into histograms until `stop`, so that memory stays bounded even without scrapes.
 pub async fn keep_up(metrics: PrometheusHandle, stop: CancellationToken) {
     let mut ticks = tokio::time::interval(UPKEEP);
     loop {

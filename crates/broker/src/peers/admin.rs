@@ -23,26 +23,25 @@ use transport::Dialer;
 use super::Peers;
 use crate::identity::NodeIdentity;
 
-/// The gRPC metadata key of the greeting of the broker that asks.
+/// The gRPC metadata key for the calling broker's hello message.
 const HELLO: &str = "ottla-hello-bin";
-/// Brokers of the first release have their administration on client ports alone, and mark with this key what they ask
-/// of each other. A client can send it too: once the cluster's feature level leaves that release out, nobody heeds it.
+/// The metadata key with which first-release brokers mark forwarded requests. They serve the admin API only on client
+/// ports. A client could forge the key, so it is ignored once the cluster's feature level excludes that release.
 const PASSED_ON: &str = "ottla-passed-on";
 
-/// How long it may take to reach another broker.
+/// The timeout for connecting to another broker.
 const CONNECT: Duration = Duration::from_secs(3);
-/// How often a broker that works on an answer is looked at: one may take its time, and one that hangs is found
-/// out long before that.
+/// The keepalive interval. It detects a hung broker long before the request timeout, and lets a slow one finish.
 const LOOK_AT_PEER: Duration = Duration::from_secs(2);
-/// How long it may be silent when it is looked at.
+/// The timeout for a keepalive response.
 const SILENT_PEER: Duration = Duration::from_secs(3);
-/// The largest answer: the groups of a broker that has many.
+/// The maximum response size, sized for a broker with many groups.
 const LARGEST_ANSWER: usize = 64 << 20;
 
-/// The administration of another broker.
+/// An admin client for another broker.
 pub(crate) type PeerAdmin = AdminClient<InterceptedService<Channel, Introduction>>;
 
-/// What each call to another broker carries.
+/// An interceptor that identifies this broker in each call.
 #[derive(Clone, Debug)]
 pub(crate) enum Introduction {
     Hello(BinaryMetadataValue),
@@ -62,26 +61,26 @@ impl Interceptor for Introduction {
     }
 }
 
-/// Marks a request of another broker.
+/// A request extension that identifies the calling broker.
 #[derive(Clone, Copy, Debug)]
 struct OfPeer(BrokerId);
 
-/// The broker that has introduced itself with a request.
+/// The broker that sent the request, if it identified itself.
 pub(crate) fn peer_of<T>(request: &Request<T>) -> Option<BrokerId> {
     request.extensions().get::<OfPeer>().map(|&OfPeer(id)| id)
 }
 
-/// Whether another broker asks in the name of a client: this one answers by itself or not at all.
+/// Whether another broker forwarded the request on behalf of a client. Such a request is never forwarded again.
 pub(crate) fn is_passed_on<T>(request: &Request<T>, image: &ClusterImage) -> bool {
     peer_of(request).is_some() || (has_first_release(image) && request.metadata().contains_key(PASSED_ON))
 }
 
-/// Whether there may be brokers that do not serve their administration on the internal port.
+/// Whether the cluster may have brokers that do not serve the admin API on their internal port.
 fn has_first_release(image: &ClusterImage) -> bool {
     image.metadata_version() < NUMBERED_ENTRIES
 }
 
-/// The administration service as the internal port has it: for nodes of this cluster, which say who they are.
+/// The admin service for the internal port. It accepts only calls that identify a node of this cluster.
 pub(crate) fn server<A: Admin>(
     admin: A,
     identity: Arc<NodeIdentity>,
@@ -101,7 +100,8 @@ pub(crate) fn server<A: Admin>(
 }
 
 impl Peers {
-    /// The administration of broker `id`, which has `patience` for each answer. An error: it was not asked anything.
+    /// Connects an admin client to broker `id`, with `patience` as its request timeout. An error means that nothing was
+    /// sent.
     pub(crate) async fn admin(&self, id: BrokerId, patience: Duration) -> Result<PeerAdmin, Status> {
         let image = self.images.current();
         let broker = image
@@ -109,7 +109,7 @@ impl Peers {
             .get(&id)
             .ok_or_else(|| Status::not_found(format!("broker {id} is not registered")))?;
         let of_first_release = has_first_release(&image);
-        // Brokers of the first release have no TLS, nor has whoever calls them.
+        // First-release brokers do not support TLS, so calls to them are plaintext.
         let plain = Dialer::plain();
         let (address, introduction) = if of_first_release {
             (client_address(broker)?, Introduction::OfFirstRelease)

@@ -1,4 +1,4 @@
-//! Connections to the internal ports of other brokers, each made when it is first needed.
+//! Lazily opened connections to other brokers' internal ports.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,19 +16,19 @@ use crate::identity::NodeIdentity;
 use crate::listener::Http2Windows;
 use crate::session::ImageStore;
 
-/// The largest answer: what one read returns at most, which is one batch where that is larger, and a
-/// topic's `max.message.bytes` may allow what a produce request of 100 MiB can carry.
+/// The maximum response size. A read returns at least one whole batch, and `max.message.bytes` may allow a batch as
+/// large as a 100 MiB produce request.
 const ANSWER_BYTES: usize = 101 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The other brokers. A clone is a handle to the same connections.
+/// The connections to other brokers. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
     pub(super) identity: Arc<NodeIdentity>,
     pub(super) images: ImageStore,
-    /// By broker, with the address that it had.
+    /// Each broker's channel, with the address that it was opened for.
     channels: Arc<Mutex<HashMap<BrokerId, (String, Channel)>>>,
 }
 
@@ -41,12 +41,12 @@ impl Peers {
         }
     }
 
-    /// This node's greeting for broker `id`.
+    /// This node's hello message for broker `id`.
     pub(crate) fn hello(&self, id: BrokerId) -> InternalHello {
         self.identity.hello(Some(id))
     }
 
-    /// A client of broker `id`, wherever the metadata says that it is.
+    /// A relay client for broker `id`, at its current address in the metadata.
     pub(crate) fn client(&self, id: BrokerId) -> Result<RelayClient<Channel>, Status> {
         let image = self.images.current();
         let broker = image

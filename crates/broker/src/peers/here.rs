@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-/// Appends one batch and waits for what `acks` says; without acknowledgement until it is in the log.
+/// Appends one batch and waits as `acks` requires. With acks=0, it waits until the batch is in the local log.
 pub(super) async fn append(
     broker: &BrokerContext,
     tp: TopicPartition,

@@ -32,9 +32,9 @@ pub(crate) use connections::Peers;
 pub(crate) use service::RelayService;
 pub(crate) use wire::{acks, code_of, isolation, kafka_error};
 
-/// A little more than the other broker is given, so that its own "timed out" arrives.
+/// Added to the other broker's timeout, so that its own timeout error arrives before the local deadline.
 const MARGIN: Duration = Duration::from_millis(500);
-/// However long a read waits, its answer takes no longer than this beyond it.
+/// The time allowed for a read's response, in addition to its long-poll wait.
 const READ_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Routes requests to leaders and coordinators. Clones share the connections.
@@ -47,7 +47,7 @@ pub(crate) struct Relay {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Appended {
     pub(crate) base_offset: Offset,
-    /// The leader's timestamp (ms since 1970), where the topic takes it.
+    /// The leader's timestamp in milliseconds since the Unix epoch, if the topic uses `LogAppendTime`.
     pub(crate) log_append_time: Option<i64>,
 }
 
@@ -56,7 +56,7 @@ pub(crate) struct Appended {
 pub(crate) struct PartitionRead {
     pub(crate) tp: TopicPartition,
     pub(crate) from: Offset,
-    /// The epoch of the last record that the reader has: a log that has diverged from it says so.
+    /// The epoch of the reader's last record, with which the leader detects divergence.
     pub(crate) last_epoch: Option<LeaderEpoch>,
 }
 
@@ -65,8 +65,8 @@ impl Relay {
         Self { broker }
     }
 
-    /// Has `leader` append one batch, until `deadline`. NETWORK_EXCEPTION and REQUEST_TIMED_OUT: it may have
-    /// been written.
+    /// Appends one batch on `leader`, waiting until `deadline`. After NETWORK_EXCEPTION or REQUEST_TIMED_OUT, the batch
+    /// may have been written.
     pub(crate) async fn append(
         &self,
         leader: BrokerId,
@@ -102,7 +102,7 @@ impl Relay {
         }
     }
 
-    /// Has `leader` read; as many results, in the same order.
+    /// Reads from `leader`. Returns one result per read, in order.
     pub(crate) async fn read(
         &self,
         leader: BrokerId,
@@ -150,8 +150,8 @@ fn unreached(broker: BrokerId, status: &Status) -> AppendError {
     )
 }
 
-/// Whether the same call would fail in the same way once more: the other broker does not know it, or the
-/// request or its answer is too large.
+/// Whether a retry would fail in the same way, because the call is unimplemented, invalid, or has an oversized request
+/// or response.
 pub(crate) fn lasts(status: &Status) -> bool {
     matches!(
         status.code(),

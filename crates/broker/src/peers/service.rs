@@ -23,9 +23,9 @@ use crate::{
     service::{Caller, Service},
 };
 
-/// The largest request: one batch of a client's request, which is smaller.
+/// The maximum request size. It holds one batch from a client request, whose limit is lower.
 const REQUEST_BYTES: usize = 8 << 20;
-/// However patient the asking broker, nothing waits longer here.
+/// The maximum timeout that a calling broker can request.
 const LONGEST: Duration = Duration::from_secs(300);
 
 /// The Relay service of a broker.
@@ -40,14 +40,14 @@ impl RelayService {
         RelayServer::new(Self { identity, broker }).max_decoding_message_size(REQUEST_BYTES)
     }
 
-    /// Refuses a stranger, and says who it is otherwise.
+    /// Validates the hello message and returns the calling broker's id.
     fn greet(&self, hello: Option<&InternalHello>) -> Result<BrokerId, Status> {
         let hello = hello.ok_or_else(|| Status::invalid_argument("the request has no greeting"))?;
         self.identity.check(hello)?;
         Ok(BrokerId(hello.node_id))
     }
 
-    /// What another broker may ask in the name of a client.
+    /// The [`Service`] for a request that another broker forwards on behalf of a client.
     fn service<T>(&self, request: &Request<T>, hello: Option<&InternalHello>) -> Result<Service, Status> {
         let caller = Caller::broker(self.greet(hello)?, request);
         Ok(Service::new(Arc::clone(&self.broker), caller))

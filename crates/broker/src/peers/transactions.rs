@@ -25,11 +25,11 @@ use super::{MARGIN, Peers, lasts};
 use crate::context::BrokerContext;
 use crate::coordinators::{JoinTransaction, end_all_here, join_here};
 
-/// Markers whose fate is told at a time.
+/// The maximum number of marker results in one reply.
 const MOST_RESULTS: usize = 1024;
 
 impl Peers {
-    /// Asks a transaction's coordinator about partitions: [`join_here`] on broker `coordinator`.
+    /// Verifies or adds a transaction's partitions by running [`join_here`] on broker `coordinator`.
     pub(crate) async fn join_transaction(
         &self,
         coordinator: BrokerId,
@@ -37,7 +37,7 @@ impl Peers {
     ) -> Result<Partitions, ErrorCode> {
         let unreached = |status: Status| {
             tracing::debug!(%coordinator, %status, "a transaction's coordinator was not reached");
-            // A broker that is just starting serves next to nothing yet; all that share transactions know this call.
+            // `Unimplemented` is temporary here. Every broker with transactions has this call, but not during startup.
             if lasts(&status) && status.code() != Code::Unimplemented {
                 ErrorCode::UnknownServerError
             } else {
@@ -62,8 +62,8 @@ impl Peers {
         }
     }
 
-    /// Has the leader of partitions write markers into them, until `deadline`. What became of each is told by its index;
-    /// of those that are missing in the end it is not known.
+    /// Writes markers on `leader`, waiting until `deadline`. The stream yields each result with its marker's index. A
+    /// marker that gets no result has an unknown outcome.
     pub(crate) fn write_markers(
         &self,
         leader: BrokerId,
@@ -104,7 +104,7 @@ fn marker_to_wire((tp, end): &(TopicPartition, EndTransaction)) -> RelayMarker {
     }
 }
 
-/// Which marker was answered, and how.
+/// Converts a marker's result to its index and outcome.
 fn marker_result(result: RelayMarkerResult) -> (usize, Result<(), ErrorCode>) {
     let answer = match result.error {
         0 => Ok(()),
@@ -116,7 +116,7 @@ fn marker_result(result: RelayMarkerResult) -> (usize, Result<(), ErrorCode>) {
     (result.marker as usize, answer)
 }
 
-/// Answers another broker that takes this one for the coordinator.
+/// Handles another broker's request to this transaction coordinator.
 pub(super) async fn join(
     broker: &BrokerContext,
     request: &RelayJoinTransactionRequest,
@@ -145,7 +145,7 @@ pub(super) async fn join(
     })
 }
 
-/// Ends transactions as the leader of their partitions. What came of each marker is told when it is known.
+/// Writes markers as the partitions' leader, and streams each result as soon as it is known.
 pub(super) fn write_markers(
     broker: &Arc<BrokerContext>,
     markers: &[RelayMarker],

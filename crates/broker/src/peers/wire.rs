@@ -18,7 +18,7 @@ pub(crate) fn kafka_error(code: ErrorCode, message: impl Into<String>) -> KafkaE
     }
 }
 
-/// The code of an error that another broker sent; one that it should not know is none of ours.
+/// The code of another broker's error. An unknown code becomes `UNKNOWN_SERVER_ERROR`.
 pub(crate) fn code_of(error: &KafkaError) -> ErrorCode {
     i16::try_from(error.code)
         .ok()

@@ -1,4 +1,4 @@
-//! One field of a value that is JSON, found without building the rest, and compared without rounding.
+//! Finds one field in a JSON value without building the whole document, and compares integers without rounding.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -9,26 +9,26 @@ use serde_json::value::RawValue;
 
 use super::term::{Order, Pattern};
 
-/// The way to a field: names, and in lists numbers.
+/// The path to a field: object keys and array indexes.
 #[derive(Debug)]
 pub(super) struct JsonPath(Vec<String>);
 
-/// What a field must be like.
+/// A condition on a JSON field.
 #[derive(Debug)]
 pub(super) enum JsonTest {
     Compare {
         order: Order,
-        /// As it is written.
+        /// The literal as written.
         than: String,
-        /// Where it was written without quotes and is one.
+        /// The literal's numeric value, if it is an unquoted number.
         number: Option<Exact>,
-        /// Only text is meant.
+        /// Whether only JSON strings can match.
         text_alone: bool,
     },
     Pattern(Pattern),
 }
 
-/// A number that is not rounded where it is whole.
+/// A number that stays exact if it is an integer.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Exact {
     Whole(i128),
@@ -64,7 +64,7 @@ impl Exact {
 }
 
 impl JsonTest {
-    /// Compares with text.
+    /// A comparison with a quoted string.
     pub(super) fn text(order: Order, than: String) -> Self {
         Self::Compare {
             order,
@@ -74,7 +74,7 @@ impl JsonTest {
         }
     }
 
-    /// Compares with what was written without quotes: a number, `true`, `null`, or text after all.
+    /// A comparison with an unquoted literal: a number, `true`, `null` or plain text.
     pub(super) fn bare(order: Order, than: String) -> Self {
         Self::Compare {
             order,
@@ -105,7 +105,7 @@ impl JsonTest {
                 if let (Some(number), Some(found)) = (number, Exact::read(written)) {
                     return found.compare(*number).is_some_and(|found| order.holds(found));
                 }
-                // Only text has an order beside numbers.
+                // Only numbers and strings are ordered.
                 (text.is_some() || *order == Order::Equal) && order.holds(written.cmp(than))
             }
         }
@@ -117,7 +117,7 @@ impl JsonPath {
         Self(steps)
     }
 
-    /// The field, as it is written; `None` where there is none, or the value is no JSON.
+    /// The field's raw JSON, or `None` if it is missing or the value is not JSON.
     pub(super) fn find<'a>(&self, json: &'a [u8]) -> Option<&'a RawValue> {
         let mut text = serde_json::Deserializer::from_slice(json);
         let found = Steps(&self.0).deserialize(&mut text).ok()?;
@@ -126,7 +126,7 @@ impl JsonPath {
     }
 }
 
-/// The steps that are left.
+/// The remaining path segments.
 #[derive(Clone, Copy)]
 struct Steps<'p>(&'p [String]);
 
@@ -203,7 +203,7 @@ impl<'de> Visitor<'de> for Steps<'_> {
     }
 }
 
-/// Compares a key without keeping it.
+/// Compares a key without allocating it.
 #[derive(Clone, Copy)]
 struct IsNamed<'p>(&'p str);
 

@@ -1,15 +1,15 @@
-//! Which records a search is for: a small language that is read once, and then asked about each record.
+//! The filter language for record searches. A filter is parsed once and then evaluated for each record.
 //!
 //! ```text
 //! word  "two words"          in key, value or a header
 //! key = k1                   also `!=`; `key = null`; `value : part` contains, `value ~ regex`; also `header.NAME`
 //! json.customer.id >= 17     a field of a value that is JSON
 //! offset > 5 and partition = 0 and time < 2026-12-24T10:00:00Z
-//! not (a or b) c             between two terms without a word, `and` is meant
+//! not (a or b) c             adjacent terms are joined by `and`
 //! ```
 //!
-//! Filters come from anybody who may read. So nothing here calls itself deeper than [`MOST_DEPTH`], and a record is looked
-//! at in time that grows with its size alone: nothing is tried again from an earlier place.
+//! Any client with read access can send a filter. Recursion is therefore limited to [`MOST_DEPTH`], and matching never
+//! backtracks, so its time is linear in the record's size.
 
 mod json;
 mod parse;
@@ -18,30 +18,30 @@ mod term;
 pub use parse::{FilterError, MOST_CHARS, MOST_DEPTH, MOST_TERMS};
 use term::Term;
 
-/// What a record must be like. Parsed from text.
+/// A parsed record filter.
 #[derive(Debug)]
 pub struct RecordFilter(Expression);
 
-/// A record, as far as filters look at it.
+/// The parts of a record that a filter can test.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
     /// Its partition.
     pub partition: i32,
     /// Its offset.
     pub offset: i64,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub timestamp_ms: i64,
-    /// `None`: null.
+    /// The key, or `None` if it is null.
     pub key: Option<&'a [u8]>,
-    /// `None`: null.
+    /// The value, or `None` if it is null.
     pub value: Option<&'a [u8]>,
-    /// Names may repeat.
+    /// The headers. Names may repeat.
     pub headers: &'a [(&'a [u8], Option<&'a [u8]>)],
 }
 
 #[derive(Debug)]
 enum Expression {
-    /// Every one of them; without any, all records.
+    /// A conjunction. An empty one matches every record.
     All(Vec<Self>),
     Any(Vec<Self>),
     Not(Box<Self>),
@@ -49,12 +49,12 @@ enum Expression {
 }
 
 impl RecordFilter {
-    /// Reads a filter; an empty one is for all records.
+    /// Parses a filter. An empty one matches every record.
     pub fn parse(text: &str) -> Result<Self, FilterError> {
         parse::parse(text).map(Self)
     }
 
-    /// Whether the record is one of those that are looked for.
+    /// Whether the record matches the filter.
     pub fn matches(&self, record: &Candidate<'_>) -> bool {
         self.0.matches(record)
     }

@@ -1,4 +1,4 @@
-//! From text to a filter.
+//! The parser for record filters.
 
 use std::cmp::Ordering;
 
@@ -8,27 +8,27 @@ use super::Expression;
 use super::json::{JsonPath, JsonTest};
 use super::term::{BytesTest, Number, Order, Part, Pattern, Term};
 
-/// Characters of a filter at most.
+/// The maximum length of a filter in characters.
 pub const MOST_CHARS: usize = 4096;
-/// Parentheses and `not` within each other at most.
+/// The maximum nesting depth of parentheses and `not`.
 pub const MOST_DEPTH: usize = 32;
-/// Terms of a filter at most.
+/// The maximum number of terms in a filter.
 pub const MOST_TERMS: usize = 64;
 
-/// What cannot be understood of a filter.
+/// A syntax error in a filter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the filter cannot be read at character {at}: {why}")]
 pub struct FilterError {
-    /// Counted from 1.
+    /// The character position, counted from 1.
     pub at: usize,
-    /// A sentence for people.
+    /// The error message.
     pub why: String,
 }
 
-/// What a term may be about, for messages.
+/// The list of fields, for error messages.
 const FIELDS: &str = "key, value, header.NAME, json.FIELD, offset, partition or time";
 
-/// What can stand between a field and a value; the longer ones first.
+/// The comparison operators. Longer ones come first, so that `<=` is not parsed as `<`.
 const OPERATORS: [(&str, Operator); 8] = [
     ("!=", Operator::Compare(Order::Equal, Sense::Opposite)),
     ("<=", Operator::Compare(Order::Most, Sense::AsIs)),
@@ -53,17 +53,17 @@ enum Sense {
     Opposite,
 }
 
-/// What is compared.
+/// The left-hand side of a comparison.
 enum Field {
     Bytes(Part),
     Number(Number),
     Json(JsonPath),
 }
 
-/// A value as it was written.
+/// A literal value in a filter.
 struct Literal {
     bytes: Vec<u8>,
-    /// In quotes, it is text whatever it looks like.
+    /// A quoted literal is always text, even if it looks like a number or `null`.
     quoted: bool,
     at: usize,
 }
@@ -77,7 +77,7 @@ enum Word {
 
 struct Parser<'a> {
     text: &'a str,
-    /// In bytes, always between two characters.
+    /// The byte position, always on a character boundary.
     at: usize,
     depth: usize,
     terms: usize,
@@ -170,7 +170,7 @@ impl<'a> Parser<'a> {
         parsed
     }
 
-    /// Text that is looked for everywhere.
+    /// Parses free text, which is searched for in the key, value and headers.
     fn words(&mut self) -> Result<Vec<u8>, FilterError> {
         let began = self.at;
         let Literal { bytes, quoted, .. } = self.literal()?;
@@ -187,7 +187,7 @@ impl<'a> Parser<'a> {
         Ok(bytes)
     }
 
-    /// A field and what follows it. Nothing is taken where it is only a word that looks like one.
+    /// Parses a field and its operator. Consumes nothing if the input is only a word that resembles a field.
     fn field(&mut self) -> Result<Option<(Field, Operator)>, FilterError> {
         let began = self.at;
         let name = self.run(|sign| sign.is_ascii_alphabetic());
@@ -220,7 +220,7 @@ impl<'a> Parser<'a> {
         Ok(None)
     }
 
-    /// One name of a path, in quotes where it has signs that mean something here.
+    /// Parses one path segment, which must be quoted if it contains special characters.
     fn name(&mut self, ends: fn(char) -> bool) -> Result<String, FilterError> {
         if self.rest().starts_with('"') {
             let at = self.at;
@@ -332,8 +332,8 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// What stands between quotes. `\"`, `\\`, `\n`, `\r`, `\t` and `\xFF` (a byte) are as elsewhere; any other sign keeps
-    /// its backslash, as regular expressions want it.
+    /// Parses a quoted string. `\"`, `\\`, `\n`, `\r`, `\t` and `\xFF` (a byte) are the usual escapes. Any other
+    /// character keeps its backslash, as regular expressions need.
     fn quoted(&mut self) -> Result<Vec<u8>, FilterError> {
         let began = self.at;
         let mut bytes = Vec::new();
@@ -376,7 +376,7 @@ impl<'a> Parser<'a> {
         &self.text[self.at..]
     }
 
-    /// Takes as much as consists of such signs.
+    /// Consumes the longest prefix of characters that satisfy `belongs`.
     fn run(&mut self, belongs: impl Fn(char) -> bool) -> &'a str {
         let rest = &self.text[self.at..];
         let taken = &rest[..rest.find(|sign| !belongs(sign)).unwrap_or(rest.len())];
@@ -396,7 +396,7 @@ impl<'a> Parser<'a> {
         there
     }
 
-    /// The word that joins terms here, if one does.
+    /// The keyword at the current position, if any.
     fn word(&self) -> Option<Word> {
         let rest = self.rest();
         let end = rest.find(|sign: char| sign.is_whitespace() || "()\"".contains(sign));
@@ -427,7 +427,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Several parts as one; a single one as it is.
+/// Joins several parts into one expression. A single part is returned unchanged.
 fn only(mut parts: Vec<Expression>, join: fn(Vec<Expression>) -> Expression) -> Expression {
     match parts.pop() {
         Some(part) if parts.is_empty() => part,
@@ -442,7 +442,7 @@ fn put(bytes: &mut Vec<u8>, sign: char) {
     bytes.extend_from_slice(sign.encode_utf8(&mut [0; 4]).as_bytes());
 }
 
-/// Milliseconds since 1970 of a time in ISO 8601. What is left out of its end is zero, and UTC.
+/// Parses an ISO 8601 time to milliseconds since the Unix epoch. Omitted trailing parts default to zero and UTC.
 fn moment(text: &str) -> Option<i64> {
     let whole = ["", "Z", ":00Z", "T00:00:00Z"].iter().find_map(|end| {
         let time = DateTime::parse_from_rfc3339(&format!("{text}{end}"));
@@ -452,7 +452,7 @@ fn moment(text: &str) -> Option<i64> {
 }
 
 impl Order {
-    /// Whether what compares so with the literal is meant.
+    /// Whether the result of comparing a value with the literal satisfies this operator.
     pub(super) fn holds(self, found: Ordering) -> bool {
         match self {
             Self::Equal => found.is_eq(),

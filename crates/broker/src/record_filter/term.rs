@@ -1,4 +1,4 @@
-//! What one term of a filter asks of a record.
+//! The individual conditions of a record filter.
 
 use memchr::memmem::Finder;
 use regex::bytes::{Regex, RegexBuilder};
@@ -6,22 +6,22 @@ use regex::bytes::{Regex, RegexBuilder};
 use super::Candidate;
 use super::json::{JsonPath, JsonTest};
 
-/// A regular expression takes no more memory than this, so that its steps are few at each byte.
+/// The maximum size of a compiled regular expression, which bounds its work per byte.
 const REGEX_BYTES: usize = 1 << 20;
-/// How far regular expressions look into keys, values and headers.
+/// The number of leading bytes of a key, value or header that a regular expression searches.
 const REGEX_REACH: usize = 64 << 10;
 
 /// One condition.
 #[derive(Debug)]
 pub(super) enum Term {
-    /// In key, value or a header.
+    /// Matches text in the key, the value or any header.
     Text(Pattern),
     Bytes(Part, BytesTest),
     Number(Number, Order, i64),
     Json(JsonPath, JsonTest),
 }
 
-/// Bytes of a record.
+/// A byte field of a record.
 #[derive(Debug)]
 pub(super) enum Part {
     Key,
@@ -37,7 +37,7 @@ pub(super) enum BytesTest {
     Pattern(Pattern),
 }
 
-/// A number of a record.
+/// A numeric field of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Number {
     Offset,
@@ -45,19 +45,19 @@ pub(super) enum Number {
     Time,
 }
 
-/// How what is found must compare with what is written.
+/// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
     Equal,
     Less,
-    /// At most.
+    /// Less than or equal.
     Most,
     Greater,
-    /// At least.
+    /// Greater than or equal.
     Least,
 }
 
-/// Something that is looked for within bytes.
+/// A substring or regular expression to search for.
 #[derive(Debug)]
 pub(super) enum Pattern {
     Contains(Box<Finder<'static>>),

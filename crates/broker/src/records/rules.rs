@@ -1,4 +1,4 @@
-//! By what a topic's records are judged, and what is known of them afterwards.
+//! The rules for validating a topic's records, and the result of validation.
 
 use bytes::Bytes;
 use metadata::configs::TopicCompression;
@@ -7,15 +7,14 @@ use protocol::{
     records::OpenBounds,
 };
 
-/// What a topic, and the request that carries its records, allow.
+/// The validation rules from a topic's configuration and the produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordRules {
     /// `max.message.bytes`: the largest batch, in bytes, header included.
     pub max_message_bytes: usize,
     /// Whether `cleanup.policy` contains `compact`: every record needs a key.
     pub compacted: bool,
-    /// `message.timestamp.type`. With LogAppendTime the producer's timestamps do not matter; the
-    /// log writes its own.
+    /// `message.timestamp.type`. With LogAppendTime the log replaces the producer's timestamps.
     pub timestamp_type: TimestampType,
     /// `message.timestamp.before.max.ms`.
     pub before_max_ms: i64,
@@ -23,18 +22,18 @@ pub struct RecordRules {
     pub after_max_ms: i64,
     /// `compression.type`.
     pub compression: TopicCompression,
-    /// `compression.gzip.level` or the like; `None`: the codec's own.
+    /// The codec's level, such as `compression.gzip.level`. `None` selects the codec's default.
     pub compression_level: Option<i32>,
     /// `max.decompressed.message.bytes`.
     pub max_decompressed_bytes: u64,
-    /// `ottla.batch.validation=header`: check the header and the checksum, trust the records.
-    /// Compacted topics are walked all the same, since the cleaner relies on keys.
+    /// `ottla.batch.validation=header`: check only the header and the checksum. Records of compacted topics are still
+    /// checked, because the cleaner relies on their keys.
     pub header_only: bool,
-    /// Whether Zstandard is allowed: from produce version 7 on.
+    /// Whether Zstandard is allowed, which requires Produce version 7.
     pub zstd: bool,
     /// Whether the batch may be part of a transaction.
     pub transactional: bool,
-    /// The broker's clock, in milliseconds since 1970.
+    /// The broker's clock, in milliseconds since the Unix epoch.
     pub now_ms: i64,
 }
 
@@ -59,7 +58,7 @@ impl Default for RecordRules {
 }
 
 impl RecordRules {
-    /// What a compressed batch may open to: our own bounds, or less where the topic says so.
+    /// The decompression limits: the built-in ones, or the topic's if that is lower.
     pub(super) fn bounds(&self) -> OpenBounds {
         let ours = OpenBounds::default();
         OpenBounds {
@@ -86,19 +85,19 @@ impl RecordRules {
     }
 }
 
-/// A batch that may be appended.
+/// A validated batch, ready to append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Validated {
-    /// The batch: the very bytes that came, unless it was compressed anew or its max timestamp was
-    /// wrong. Base offset 0; a LogAppendTime is for the log to set.
+    /// The batch as received, unless it was recompressed or its max timestamp was corrected. Its base offset is 0. The
+    /// log sets any LogAppendTime.
     pub batches: Bytes,
-    /// Its records.
+    /// The number of records.
     pub record_count: i32,
-    /// The largest timestamp in milliseconds since 1970, −1 where no record has one.
+    /// The largest timestamp in milliseconds since the Unix epoch, or −1 if no record has one.
     pub max_timestamp: i64,
-    /// Offset of the first record with that timestamp relative to the first of the batch; `None`
-    /// where no record has a timestamp or only the header was looked at.
+    /// The offset delta of the first record with that timestamp. `None` if no record has a timestamp or only the header
+    /// was validated.
     pub offset_of_max_timestamp: Option<i32>,
-    /// How the producer had compressed it.
+    /// The codec that the producer used.
     pub source_compression: Compression,
 }

@@ -1,4 +1,4 @@
-//! Judges the records that a client produced for one partition.
+//! Validates the records that a client produced for one partition.
 
 use std::io::{self, BufRead, Read};
 
@@ -17,34 +17,34 @@ use super::{
     rules::{RecordRules, Validated},
 };
 
-/// Bytes of records, opened, that are looked at in well under a millisecond.
+/// The decompressed size that can be validated in well under a millisecond.
 const BRIEF: usize = 128 << 10;
-/// Bytes of an uncompressed batch that are: its values are passed over, and only the checksum reads them.
+/// The inline limit for an uncompressed batch. It is higher because only the checksum reads the values.
 const BRIEF_UNCOMPRESSED: usize = 1 << 20;
-/// Bytes of a compressed batch that hardly open to more than [`BRIEF`]: what was opened before that shows is opened twice.
+/// The inline limit for a compressed batch, chosen so that it rarely decompresses to more than [`BRIEF`]. A batch that
+/// does is partly decompressed twice.
 const BRIEF_COMPRESSED: usize = BRIEF / 4;
-/// Records of an uncompressed batch: as many as librdkafka puts into one.
+/// The inline limit on an uncompressed batch's record count. It matches librdkafka's largest default batch.
 const BRIEF_RECORDS: i32 = 10_000;
 
 const MAGIC_AT: usize = 16;
 const MAX_TIMESTAMP_AT: std::ops::Range<usize> = 35..43;
 
-/// Decides whether `batches`, the records of one partition in a produce request (version 3 or
-/// newer, so exactly one batch), may be appended under `rules`, and makes them what is appended.
+/// Validates one partition's records against `rules`, and returns the batch to append. `batches` must be exactly one
+/// batch, as Produce requires from version 3.
 ///
-/// The checks and their order are those of Kafka's `ProduceRequest`, `UnifiedLog` and
-/// `LogValidator`, with three that Kafka lacks: record offsets must be 0, 1, 2, … in uncompressed
-/// batches too, what a compressed batch opens to is [bounded](OpenBounds), and a batch never claims
-/// the broker's clock.
+/// The checks and their order follow Kafka's `ProduceRequest`, `UnifiedLog` and `LogValidator`. Three checks are added:
+/// record offsets must be 0, 1, 2, … in uncompressed batches too, the decompressed size is [bounded](OpenBounds), and
+/// producers may not set the `LogAppendTime` timestamp type.
 ///
-/// What clients of some kinds alone could read is compressed anew: one producer must not make a partition
+/// A compression format that only some clients can read is recompressed, so that one producer cannot make a partition
 /// unreadable for others.
 pub fn validate(batches: Bytes, rules: &RecordRules) -> Result<Validated, RecordError> {
     validate_within(batches, rules, rules.bounds())
 }
 
-/// [`validate`] where that takes a moment. `None` where it may take longer: the batch is large, opens to
-/// more than [`BRIEF`], or is to be compressed anew.
+/// Runs [`validate`] if that is cheap. Returns `None` if the batch is large, decompresses to more than [`BRIEF`], or
+/// needs recompression.
 pub(super) fn validate_briefly(
     batches: &Bytes,
     rules: &RecordRules,
@@ -99,7 +99,7 @@ fn validate_within(
     }
     let seen = match look_inside(&batches, source, &header, rules, bounds) {
         Err(refused @ RecordError::Malformed { what, .. }) if !odd && what == Malformed::Compressed => {
-            // As it is, it does not open. It may still do for a client that looks less closely, and then for all.
+            // The strict decoder rejects the batch. If a lenient client could read it, recompress it so that all can.
             let Ok(plain) = make_plain(&batches, source, rules, bounds) else {
                 return Err(refused);
             };
@@ -134,7 +134,7 @@ fn validate_within(
     })
 }
 
-/// The timestamps of a batch's records, which are looked at as far as the rules say.
+/// Validates a batch's records as far as the rules require, and returns their maximum timestamp.
 fn look_inside(
     batches: &[u8],
     source: Compression,
@@ -158,15 +158,15 @@ fn look_inside(
     }
 }
 
-/// Whether gzip's trailer, which tells the size of the last member alone, tells of everything that was opened.
-/// librdkafka reads the first member and passes over the others in silence.
+/// Whether the gzip stream has a single member, judging by its trailer, which holds only the last member's size.
+/// librdkafka reads the first member and silently skips the others.
 fn is_one_member(records: &[u8], opened: u64) -> bool {
     records
         .last_chunk::<4>()
         .is_some_and(|size| u32::from_le_bytes(*size) == opened as u32)
 }
 
-/// A stream that knows how much was taken from it.
+/// A reader that counts the bytes consumed.
 struct Counted<R> {
     opened: R,
     bytes: u64,
@@ -191,7 +191,7 @@ impl<R: BufRead> BufRead for Counted<R> {
     }
 }
 
-/// A batch whose compressed records some clients cannot read, in the form that all of them read.
+/// Recompresses a batch that some clients cannot read into the form that all can.
 fn make_plain(
     batches: &[u8],
     source: Compression,
@@ -202,12 +202,12 @@ fn make_plain(
     compress_anew(batches, opened, source.into(), rules.max_message_bytes)
 }
 
-/// The header of the batch that `batches` consists of.
+/// Checks that `batches` is exactly one batch, and returns its header.
 fn the_only_batch(batches: &[u8], max_message_bytes: usize) -> Result<BatchHeader, RecordError> {
     if batches.is_empty() {
         return Err(RecordError::NoBatch);
     }
-    // Older formats may be shorter than a v2 header: their magic is to be named, not their length.
+    // Check the magic first. Older formats may be shorter than a v2 header, and a length error would mislead.
     if let Some(&magic) = batches.get(MAGIC_AT)
         && magic as i8 != batch::MAGIC
     {
@@ -231,7 +231,7 @@ fn the_only_batch(batches: &[u8], max_message_bytes: usize) -> Result<BatchHeade
 }
 
 fn check_header(header: &BatchHeader, rules: &RecordRules) -> Result<(), RecordError> {
-    // The last offset delta is not negative: parsing saw to that.
+    // Parsing has already rejected a negative last offset delta.
     if i64::from(header.record_count) != i64::from(header.last_offset_delta) + 1 {
         return Err(RecordError::Count {
             count: header.record_count,
@@ -256,14 +256,14 @@ fn check_header(header: &BatchHeader, rules: &RecordRules) -> Result<(), RecordE
     Ok(())
 }
 
-/// The timestamps of a batch's records.
+/// A batch's maximum timestamp and the offset delta of its record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Timestamps {
     max: i64,
     offset_of_max: Option<i32>,
 }
 
-/// What there is to know without looking at records.
+/// Validates the header's timestamps without reading the records.
 fn trust_header(header: &BatchHeader, rules: &RecordRules) -> Result<Timestamps, RecordError> {
     for timestamp in [header.base_timestamp, header.max_timestamp] {
         if !rules.allows_timestamp(timestamp) {
@@ -276,8 +276,7 @@ fn trust_header(header: &BatchHeader, rules: &RecordRules) -> Result<Timestamps,
     })
 }
 
-/// Looks at every record. What is wrong with single records is gathered; what makes the batch
-/// unreadable ends it.
+/// Validates every record. Per-record errors are collected, and a decoding error stops the walk.
 fn walk(records: impl BufRead, header: &BatchHeader, rules: &RecordRules) -> Result<Timestamps, RecordError> {
     let mut walk = RecordWalk::new(records, header, Deltas::Contiguous);
     let mut faults = Vec::new();
@@ -334,8 +333,8 @@ fn of_walk(error: WalkError, index: i32) -> RecordError {
     }
 }
 
-/// Opens a second time rather than keep what the walk opened: memory stays bounded by what the
-/// topic accepts, however well the batch was compressed.
+/// Recompresses a batch. It is decompressed a second time instead of being buffered during validation, so memory stays
+/// within the topic's size limit at any compression ratio.
 fn compress_anew(
     batches: &[u8],
     opened: io::Result<impl Read>,
@@ -352,7 +351,7 @@ fn compress_anew(
         })
 }
 
-/// The batch with the max timestamp that its records really have, as Kafka corrects it.
+/// Corrects the header's max timestamp to match the records, as Kafka does.
 fn with_max_timestamp(batch: Bytes, max_timestamp: i64) -> Bytes {
     let mut batch = Vec::from(batch);
     batch[MAX_TIMESTAMP_AT].copy_from_slice(&max_timestamp.to_be_bytes());

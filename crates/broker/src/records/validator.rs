@@ -1,4 +1,4 @@
-//! Validation beside the async workers, where it takes longer than a moment.
+//! Runs expensive validation off the async workers.
 
 use std::sync::Arc;
 use std::thread::available_parallelism;
@@ -12,19 +12,18 @@ use super::{
     validate::{validate, validate_briefly},
 };
 
-/// After a larger batch, the thread's other tasks have their turn.
+/// The batch size above which inline validation yields to other tasks afterwards.
 const TURN_BYTES: usize = 128 << 10;
 
-/// Judges batches without holding up whoever else is served by the same thread. A clone shares the
-/// bound on how many are judged at a time.
+/// Validates batches without blocking other tasks on the same thread. Clones share the concurrency limit.
 #[derive(Clone, Debug)]
 pub struct Validator {
-    /// One for each processor: more would only take turns.
+    /// One permit per CPU, because more would not add throughput.
     places: Arc<Semaphore>,
 }
 
 impl Validator {
-    /// For one process.
+    /// Creates a validator that can use all CPUs.
     pub fn new() -> Self {
         let places = available_parallelism().map_or(1, usize::from);
         Self {
@@ -32,11 +31,11 @@ impl Validator {
         }
     }
 
-    /// [`validate`]: at once where that is cheap, on a blocking thread where the batch is large, opens
-    /// to much or is to be compressed anew. Places on those threads are given in the order of asking.
+    /// Runs [`validate`] inline if that is cheap. It uses a blocking thread if the batch is large, expands greatly or
+    /// needs recompression. Those threads are granted in FIFO order.
     pub async fn validate(&self, batches: Bytes, rules: RecordRules) -> Result<Validated, RecordError> {
         if let Some(judged) = validate_briefly(&batches, &rules) {
-            // A request may bring a hundred such batches.
+            // One request may contain a hundred such batches.
             if batches.len() > TURN_BYTES {
                 tokio::task::yield_now().await;
             }
@@ -45,9 +44,9 @@ impl Validator {
         self.beside(move || validate(batches, &rules)).await
     }
 
-    /// Does other work on whole batches in the same way: on a blocking thread, within the same bound.
+    /// Runs other batch work on a blocking thread, under the same concurrency limit.
     pub async fn beside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        // The semaphore is never closed; without a permit there would be no bound, and no harm.
+        // The semaphore is never closed. A missing permit would merely lift the limit.
         let place = Arc::clone(&self.places).acquire_owned().await.ok();
         let working = tokio::task::spawn_blocking(move || {
             let done = work();
@@ -58,7 +57,7 @@ impl Validator {
             Ok(done) => done,
             Err(error) => match error.try_into_panic() {
                 Ok(panic) => std::panic::resume_unwind(panic),
-                // Cancelled: the runtime is ending, and this task with it.
+                // The runtime is shutting down, and will drop this task too.
                 Err(_) => std::future::pending().await,
             },
         }

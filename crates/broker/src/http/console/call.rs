@@ -27,20 +27,20 @@ use crate::service::MissingRight;
 
 /// Services that can be called.
 const SERVICES: [&str; 2] = ["ottla.v1.Admin", "ottla.v1.Records"];
-/// The largest request: what gRPC takes, with its bytes in Base64.
+/// The maximum request size: the gRPC limit, enlarged for Base64.
 const REQUEST_BYTES: usize = 6 << 20;
-/// Requests that are being read at a time.
+/// The maximum number of request bodies that are read concurrently.
 const READ_AT_A_TIME: usize = 16;
-/// How long a request may take to arrive.
+/// The timeout for receiving a request body.
 const ARRIVAL: Duration = Duration::from_secs(30);
-/// The largest single answer: in JSON it takes many times as much memory as it has bytes.
+/// The maximum size of a unary response. Converting it to JSON takes many times its size in memory.
 const ANSWER_BYTES: usize = 16 << 20;
-/// The largest message of a stream: a record of 64 MiB, and what is around it.
+/// The maximum size of a streamed message: a 64 MiB record plus overhead.
 const STREAMED_BYTES: usize = 72 << 20;
-/// What the console is called where clients have names, as in quotas.
+/// The console's client id, which quotas use.
 const CLIENT_ID: &str = "ottla-console";
 
-/// What all calls in JSON of a broker share.
+/// The state shared by all JSON calls on a broker.
 #[derive(Clone, Debug)]
 pub(crate) struct JsonCalls {
     reading: Arc<Semaphore>,
@@ -149,14 +149,14 @@ pub(super) async fn client(grpc: &Routes, largest: usize) -> Result<Grpc<Routes>
     }
 }
 
-/// How a call introduces itself.
+/// The gRPC metadata that identifies the console.
 pub(super) fn metadata() -> MetadataMap {
     let mut metadata = MetadataMap::new();
     metadata.insert("user-agent", MetadataValue::from_static(CLIENT_ID));
     metadata
 }
 
-/// A stream's messages, a line each, as they come. The stream ends with the answer: whoever leaves stops the work.
+/// Streams messages as newline-delimited JSON. A client disconnect drops the gRPC stream, which cancels its work.
 fn lines(calls: JsonCalls, method: Method, answers: Streaming<Bytes>) -> Response {
     let lines = stream::unfold(Some((calls, method, answers)), |state| async move {
         let (calls, method, mut answers) = state?;
@@ -181,7 +181,7 @@ fn lines(calls: JsonCalls, method: Method, answers: Streaming<Bytes>) -> Respons
     ([(header::CONTENT_TYPE, media_type)], Body::from_stream(lines)).into_response()
 }
 
-/// Messages as the bytes that they are.
+/// A codec that passes encoded messages through unchanged.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Raw;
 
@@ -235,7 +235,7 @@ mod tests {
     use super::*;
     use crate::identity::NodeIdentity;
 
-    /// A console for everybody on this machine, whose calls `grpc` answers.
+    /// A console without authorization, whose calls `grpc` serves.
     fn console(access: ConsoleAccess, grpc: Router) -> Router {
         let identity = NodeIdentity::new(BrokerId(1), DirectoryId::ZERO, IncarnationId::random(), None);
         let console = Console {
@@ -263,7 +263,7 @@ mod tests {
         request.body(body.into()).expect("a request")
     }
 
-    /// A stream that sends one message and then waits, until nobody listens.
+    /// A stream that sends one message and then waits until it is dropped.
     fn endless(ended: CancellationToken) -> Router {
         let answer = move || {
             let held = ended.clone().drop_guard();

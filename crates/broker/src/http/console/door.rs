@@ -19,12 +19,12 @@ use axum::response::{IntoResponse, Response};
 use super::Console;
 use super::failure::Failure;
 
-/// Says that a page of this console asks, or somebody who knows what that means.
+/// The custom header that the console's pages and deliberate API clients send.
 const CONSOLE: HeaderName = HeaderName::from_static("ottla-console");
-/// How a browser says from how far away a page asks.
+/// The header in which a browser reports the calling page's relation to this origin.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// What goes with every answer: nothing is loaded from elsewhere, guessed at, or shown inside of another page.
+/// Security headers for every response. They forbid loading from other origins, MIME sniffing and framing.
 const HEADERS: [(HeaderName, &str); 5] = [
     (
         header::CONTENT_SECURITY_POLICY,
@@ -48,7 +48,7 @@ const HEADERS: [(HeaderName, &str); 5] = [
 pub(crate) struct Names(Arc<BTreeSet<String>>);
 
 impl Names {
-    /// These names and addresses, without ports.
+    /// Builds the set from host names and addresses without ports.
     pub(crate) fn new(names: impl IntoIterator<Item = String>) -> Self {
         let names = names.into_iter().map(|name| bare(&name).to_ascii_lowercase());
         Self(Arc::new(names.filter(|name| !name.is_empty()).collect()))
@@ -61,7 +61,7 @@ impl Names {
     }
 }
 
-/// A host without the brackets of an IPv6 address, and without the dot that may end a name.
+/// Strips the brackets from an IPv6 address and the trailing dot from a name.
 fn bare(host: &str) -> &str {
     let host = host
         .strip_prefix('[')
@@ -70,7 +70,7 @@ fn bare(host: &str) -> &str {
     host.strip_suffix('.').unwrap_or(host)
 }
 
-/// Serves the console to its own pages alone.
+/// Middleware that applies the origin check and adds the security headers.
 pub(super) async fn enter(State(console): State<Arc<Console>>, request: Request, next: Next) -> Response {
     let refusal = refuse(&console.names, &request);
     let mut response = match refusal {
@@ -87,10 +87,10 @@ pub(super) async fn enter(State(console): State<Arc<Console>>, request: Request,
     response
 }
 
-/// Why this request is not let in.
+/// The reason for rejecting a request, if any.
 fn refuse<B>(names: &Names, request: &http::Request<B>) -> Option<String> {
     let headers = request.headers();
-    // HTTP/2 has the host in the address.
+    // HTTP/2 carries the host in the URI's authority.
     let authority = request.uri().authority().map(ToString::to_string);
     let Some(host) = authority.or_else(|| text(headers, &header::HOST)) else {
         return Some("the request has no valid Host header".to_owned());
@@ -133,7 +133,7 @@ fn text(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
     Some(String::from_utf8_lossy(value.as_bytes()).into_owned())
 }
 
-/// Whether a page of this origin was loaded from this host and port.
+/// Whether `origin` has this host and port.
 pub(crate) fn is_own_origin(origin: &str, host: &str) -> bool {
     let (authority, usual) = if let Some(authority) = origin.strip_prefix("https://") {
         (authority, 443)
@@ -148,9 +148,9 @@ pub(crate) fn is_own_origin(origin: &str, host: &str) -> bool {
     of(authority).is_some() && of(authority) == of(host)
 }
 
-/// Name and port; `None` where it is neither.
+/// Splits an authority into host and optional port. Returns `None` if it is malformed.
 pub(crate) fn split_authority(authority: &str) -> Option<(&str, Option<u16>)> {
-    // The colons of an IPv6 address are inside of its brackets.
+    // Skip the colons inside a bracketed IPv6 address.
     let after_address = authority.rfind(']').map_or(0, |at| at + 1);
     match authority[after_address..].rfind(':') {
         Some(colon) => {

@@ -1,4 +1,4 @@
-//! One record's key or value, as a file.
+//! Downloads one record's key or value as a file.
 
 use std::sync::Arc;
 
@@ -19,10 +19,10 @@ use super::call::{Raw, client, metadata};
 use super::failure::Failure;
 use crate::service::MissingRight;
 
-/// A record of 64 MiB, and what is around it.
+/// The maximum response size: a 64 MiB record plus overhead.
 const LARGEST: usize = 72 << 20;
 
-/// Which record, and what of it.
+/// Identifies a record and the part to download.
 #[derive(Debug, Deserialize)]
 pub(super) struct DownloadQuery {
     topic: String,
@@ -47,7 +47,7 @@ impl Part {
     }
 }
 
-/// `GET /api/record?topic=…&partition=…&offset=…&part=value`: by the same call as any other reader's.
+/// `GET /api/record?topic=…&partition=…&offset=…&part=value`. It uses the same Fetch call as any other client.
 pub(super) async fn record(
     State(console): State<Arc<Console>>,
     wanted: Result<Query<DownloadQuery>, axum::extract::rejection::QueryRejection>,
@@ -55,7 +55,7 @@ pub(super) async fn record(
 ) -> Result<Response, Failure> {
     let Query(wanted) = wanted.map_err(|error| Failure::new(Code::InvalidArgument, error.body_text()))?;
     let bytes = find(&console, &wanted, request).await?;
-    // A topic that there is has a name of letters, digits, dots, `_` and `-`.
+    // The topic exists, so its name has only letters, digits, dots, `_` and `-` and needs no escaping.
     let DownloadQuery {
         topic,
         partition,

@@ -9,12 +9,12 @@ use tonic::{Code, Status};
 use crate::grpc_records::status::kafka_error_of;
 use crate::service::MissingRight;
 
-/// A failed call, as `{"error":{…}}` has it.
+/// A failed call, serialized as `{"error":{…}}`.
 #[derive(Debug, Serialize)]
 pub(crate) struct Failure {
     #[serde(skip)]
     code: Code,
-    /// The name that `google.rpc.Code` has for it.
+    /// The code's name in `google.rpc.Code`.
     status: &'static str,
     message: String,
     #[serde(rename = "kafkaError", skip_serializing_if = "Option::is_none")]
@@ -41,7 +41,7 @@ impl Failure {
         Self::new(Code::PermissionDenied, message)
     }
 
-    /// A call that a service has refused.
+    /// Converts a service's error status.
     pub(crate) fn of(status: &Status) -> Self {
         let kafka_error = kafka_error_of(status);
         Self {
@@ -52,7 +52,7 @@ impl Failure {
         }
     }
 
-    /// Names the right that was missing, where that is why.
+    /// Adds the missing permission to a `PERMISSION_DENIED` message.
     pub(super) fn lacking(mut self, right: &MissingRight) -> Self {
         if self.code == Code::PermissionDenied
             && let Some(right) = right.told()
@@ -62,7 +62,7 @@ impl Failure {
         self
     }
 
-    /// One line of JSON, without its end.
+    /// One line of JSON, without the newline.
     pub(crate) fn line(&self) -> Vec<u8> {
         serde_json::to_vec(&Answer { error: self }).expect("its keys are text")
     }
@@ -77,7 +77,7 @@ impl IntoResponse for Failure {
     }
 }
 
-/// As `google.rpc.Code` maps them.
+/// The HTTP status that `google.rpc.Code` specifies for a code.
 fn http_status(code: Code) -> StatusCode {
     let status = match code {
         Code::Ok => 200,

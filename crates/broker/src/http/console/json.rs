@@ -13,14 +13,15 @@ use protocol::grpc::FILE_DESCRIPTOR_SET;
 use serde_json::{Deserializer, Serializer};
 use tokio::sync::Semaphore;
 
-/// Keys, values and items that one request may have: each takes a hundred bytes of memory and more, however short.
+/// The maximum number of keys, values and items in a request. Each takes at least a hundred bytes of memory, however
+/// short it is.
 const MOST_PARTS: usize = 100_000;
-/// What is turned into the other form in well under a millisecond, in bytes.
+/// Messages up to this size are converted inline, which takes well under a millisecond.
 const BRIEF: usize = 32 << 10;
-/// Messages beyond that at a time: each takes many times its size in memory meanwhile.
+/// The maximum number of larger messages converted concurrently. Each takes many times its size in memory.
 const AT_A_TIME: usize = 2;
 
-/// Fields that are not `optional` are always there, as the console's pages expect it.
+/// Fields that are not `optional` are always written, as the console's pages expect.
 const ANSWERS: SerializeOptions = SerializeOptions::new().skip_default_fields(false);
 /// A misspelt field is an error, not a default.
 const REQUESTS: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(true);
@@ -40,20 +41,19 @@ impl Method {
         found.map(Self)
     }
 
-    /// Whether it changes nothing.
+    /// Whether the method is marked as having no side effects.
     pub(super) fn only_reads(&self) -> bool {
         let described = self.0.method_descriptor_proto();
         let options = described.options.as_ref();
         options.is_some_and(|options| options.idempotency_level() == IdempotencyLevel::NoSideEffects)
     }
 
-    /// Whether it answers with many messages.
+    /// Whether the response is a stream.
     pub(super) fn streams(&self) -> bool {
         self.0.is_server_streaming()
     }
 
-    /// Reads what a request's body says: one message, or for a method that takes many as many as there are, one after
-    /// the other.
+    /// Converts a JSON body to protobuf: one message, or a sequence of them for a client-streaming method.
     pub(super) fn read_requests(&self, json: &[u8]) -> Result<Vec<Bytes>, String> {
         if parts(json) > MOST_PARTS {
             return Err(format!(
@@ -77,7 +77,7 @@ impl Method {
         Ok(messages)
     }
 
-    /// One answer, and the end of its line.
+    /// Converts one response message to a line of JSON, including the newline.
     pub(super) fn write_answer(&self, message: Bytes) -> Result<Vec<u8>, String> {
         write(self.0.output(), message)
     }
@@ -93,7 +93,7 @@ fn write(kind: MessageDescriptor, message: Bytes) -> Result<Vec<u8>, String> {
     Ok(json)
 }
 
-/// At least as many keys, values and items as the text has.
+/// An upper bound on the number of keys, values and items in a JSON text.
 fn parts(json: &[u8]) -> usize {
     let (mut parts, mut in_string, mut escaped) = (0, false, false);
     for &byte in json {
@@ -117,7 +117,7 @@ impl JsonTranscoder {
         Self(Arc::new(Semaphore::new(AT_A_TIME)))
     }
 
-    /// Does `work`, which is about so many bytes; what takes longer than a moment on a thread where nobody waits for it.
+    /// Runs `work` on a message of about `bytes` bytes, inline if it is small and otherwise on a blocking thread.
     pub(super) async fn does<T: Send + 'static>(
         &self,
         bytes: usize,
@@ -218,7 +218,7 @@ mod tests {
         assert!(error.expect_err("too many").contains("100000"));
     }
 
-    /// Read access rests on these marks.
+    /// Read-only console access depends on these annotations.
     #[test]
     fn methods_say_whether_they_change_anything() {
         for service in ["ottla.v1.Admin", RECORDS] {

@@ -27,20 +27,20 @@ pub(crate) use rights::{AuthorizationMode, ConsoleRights};
 pub use rights::{ConsoleAccess, ConsoleSettings};
 pub(crate) use session::{About, Login};
 
-/// What the console of one listener is made of.
+/// The console of one listener.
 #[derive(Clone, Debug)]
 pub(crate) struct Console {
-    /// The services that answer, as gRPC clients have them.
+    /// The same services that gRPC clients call.
     pub(crate) grpc: Routes,
     pub(crate) rights: ConsoleRights,
-    /// By which names browsers may know the broker.
+    /// The host names that browsers may use for this broker.
     pub(crate) names: Names,
     pub(crate) about: About,
     pub(crate) calls: JsonCalls,
 }
 
 impl Console {
-    /// Its pages and calls; nothing where it is switched off.
+    /// The routes for the console's pages and calls. Empty if the console is off.
     pub(crate) fn router(self) -> Router {
         if self.rights.are_off() {
             return Router::new();

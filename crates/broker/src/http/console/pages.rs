@@ -11,14 +11,14 @@ use flate2::write::GzEncoder;
 
 /// One file of `console/dist`.
 struct ConsoleFile {
-    /// Below the broker's address; empty for the page itself.
+    /// The URL path without its leading slash. Empty for the index page.
     path: &'static str,
     media_type: &'static str,
     caching: Caching,
     content: &'static [u8],
 }
 
-/// For how long a browser may keep a file.
+/// How long a browser may cache a file.
 #[derive(Clone, Copy)]
 enum Caching {
     /// Its name changes with its content.
@@ -28,7 +28,7 @@ enum Caching {
 
 static FILES: &[ConsoleFile] = include!("../../../console/dist/files.rs");
 
-/// The files as most browsers take them, made when the first one asks.
+/// The gzipped files, built on first use.
 static COMPRESSED: LazyLock<Vec<Vec<u8>>> =
     LazyLock::new(|| FILES.iter().map(|file| gzip(file.content)).collect());
 

@@ -7,17 +7,17 @@ use axum::http::HeaderMap;
 /// The maximum access that the console grants (`ottla.console.access`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ConsoleAccess {
-    /// There is none.
+    /// The console is disabled.
     Off,
-    /// Looking, and reading records.
+    /// Read-only access, including records.
     Read,
-    /// Changing things too. Where no ACLs judge who may, only from this machine.
+    /// Changes are allowed too. Without an authorizer, they are allowed only from this machine.
     #[default]
     Full,
 }
 
 impl ConsoleAccess {
-    /// The access of this name.
+    /// Parses a configuration value.
     pub fn by_name(name: &str) -> Option<Self> {
         match name {
             "off" => Some(Self::Off),
@@ -33,16 +33,16 @@ impl ConsoleAccess {
 pub struct ConsoleSettings {
     /// `ottla.console.access`.
     pub access: ConsoleAccess,
-    /// `ottla.console.hosts`: names by which browsers reach the broker, beside those that it advertises.
+    /// `ottla.console.hosts`: host names that browsers may use in addition to the advertised ones.
     pub hosts: Vec<String>,
 }
 
 /// Whether clients' requests are subject to authorization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AuthorizationMode {
-    /// ACLs do.
+    /// ACLs authorize requests.
     ByAcls,
-    /// Everybody may do everything.
+    /// There is no authorizer, so every request is allowed.
     ByNobody,
 }
 
@@ -69,7 +69,7 @@ impl Granted {
     }
 }
 
-/// Headers by which a proxy says for whom it asks.
+/// Headers that mark a request as coming through a proxy.
 const OF_PROXIES: [&str; 3] = ["forwarded", "x-forwarded-for", "x-real-ip"];
 
 impl ConsoleRights {
@@ -77,7 +77,7 @@ impl ConsoleRights {
         self.access == ConsoleAccess::Off
     }
 
-    /// What whoever sends these headers from this address may do.
+    /// The access for a client with this address and these headers.
     pub(super) fn of(self, address: IpAddr, headers: &HeaderMap) -> Granted {
         let here = address.to_canonical().is_loopback();
         let for_another = OF_PROXIES.iter().any(|header| headers.contains_key(*header));

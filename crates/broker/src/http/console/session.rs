@@ -16,9 +16,9 @@ use crate::identity::NodeIdentity;
 /// How browsers log in at a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Login {
-    /// Not at all.
+    /// No authentication.
     None,
-    /// By the certificate that they show, if any.
+    /// With a client certificate, if the browser presents one.
     Certificate,
     /// With name and password.
     Password,
@@ -37,7 +37,7 @@ impl Login {
     }
 }
 
-/// What a broker says of itself.
+/// The broker details that the session endpoint reports.
 #[derive(Clone, Debug)]
 pub(crate) struct About {
     pub(crate) identity: Arc<NodeIdentity>,
@@ -47,13 +47,13 @@ pub(crate) struct About {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Session {
-    /// `null`: nobody knows.
+    /// `null` for an anonymous user.
     user: Option<String>,
     access: &'static str,
     login: &'static str,
     version: &'static str,
     broker_id: i32,
-    /// `null`: not known yet.
+    /// `null` until the broker knows it.
     cluster_id: Option<String>,
 }
 
