@@ -26,7 +26,7 @@ fn header(base_sequence: i32) -> BatchBuilder {
     }
 }
 
-/// Of one record.
+/// A batch of one record.
 fn batch(sequence: i32) -> Sequences {
     sequences(0, &header(sequence)).unwrap()
 }
@@ -106,12 +106,12 @@ struct Model {
     acknowledged: i32,
     to_send: i32,
     in_flight: usize,
-    /// After an error the producer sends nothing until all is answered.
+    /// After an error, the producer sends nothing until all responses have arrived.
     draining: bool,
     requests: VecDeque<i32>,
-    /// Without an outcome while they wait for the disk.
+    /// The started appends. They have no outcome while they wait for the disk.
     begun: VecDeque<(i32, Option<Outcome>)>,
-    /// Those whose outcome was known when they arrived.
+    /// The batches that were rejected on arrival.
     refused_early: Vec<i32>,
     answers: VecDeque<(i32, Outcome)>,
     refused: RefusedBatches,

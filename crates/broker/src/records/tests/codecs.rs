@@ -1,4 +1,4 @@
-//! Compression: opening what clients wrote, within bounds, and compressing anew.
+//! Tests bounded decompression and recompression of client batches.
 
 use super::*;
 
@@ -41,7 +41,7 @@ fn recompression_keeps_every_byte_of_the_records() {
     }
 }
 
-/// As in Kafka: it is not looked at, and goes where the batch is built anew.
+/// As in Kafka, the delete horizon flag is ignored, and recompression drops it.
 #[test]
 fn a_delete_horizon_that_a_client_claims_passes_and_goes_with_recompression() {
     let claims = BatchBuilder {
@@ -95,7 +95,7 @@ fn what_other_writers_compress_opens() {
     }
 }
 
-/// What the codecs' formats allow, and only some clients read: it is kept in a form that all of them read.
+/// Valid codec variants that only some clients can read are stored in a form that all can.
 #[test]
 fn what_some_clients_cannot_read_is_compressed_anew() {
     let records = framed(&three());
@@ -137,7 +137,7 @@ fn what_some_clients_cannot_read_is_compressed_anew() {
             let kept = validate(sent.clone(), &rules)
                 .expect("some client reads it")
                 .batches;
-            // What only opening tells passes where nothing is opened.
+            // Header-only validation accepts variants that only decompression would reveal.
             if header_only && kept == sent {
                 continue;
             }
@@ -197,7 +197,7 @@ fn compressed_garbage_is_an_invalid_record() {
         for garbage in [&b""[..], b"\0", b"nothing that any codec writes", &[0xff; 64]] {
             refused(around(garbage, codec, 1), &rules(), ErrorCode::InvalidRecord);
         }
-        // Compressed bytes around garbage.
+        // Validly compressed garbage.
         let inner = around(b"nothing that is a record", 0, 1);
         let batch = compressed(&inner, CODECS[codec as usize]);
         refused(batch, &rules(), ErrorCode::InvalidRecord);
@@ -228,7 +228,7 @@ fn what_opens_to_too_much_is_too_large() {
         let batch = compressed(&around(&honest, 0, 1), codec);
         validate(batch, &rules()).expect("repetitive and honest");
     }
-    // Snappy and LZ4 cannot compress that well; what they claim is checked.
+    // Snappy and LZ4 cannot reach that ratio, so their declared sizes are checked.
     let claim = [
         0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, 6,
     ];

@@ -1,4 +1,4 @@
-//! Batches as clients write them, and as nobody should.
+//! Helpers that build valid and invalid batches.
 
 use std::io::{Read, Write};
 
@@ -92,7 +92,7 @@ fn compressed(batch: &[u8], codec: Compression) -> Bytes {
         .into()
 }
 
-/// A batch that says `codec` around these bytes, which are taken as compressed already.
+/// A batch labelled with `codec` whose payload is these already compressed bytes.
 fn around(records: &[u8], codec: i16, count: i32) -> Bytes {
     let builder = BatchBuilder {
         attributes: codec,
@@ -145,7 +145,7 @@ fn refused(batch: impl Into<Bytes>, rules: &RecordRules, code: ErrorCode) -> Rec
     error
 }
 
-/// Changes a batch's bytes and makes its checksum right again.
+/// Changes a batch's bytes and recomputes its checksum.
 fn forged(batch: &[u8], change: impl FnOnce(&mut Vec<u8>)) -> Bytes {
     let mut bytes = batch.to_vec();
     change(&mut bytes);

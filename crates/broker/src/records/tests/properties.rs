@@ -1,4 +1,4 @@
-//! What holds for any records, and for any damage to them.
+//! Property tests with arbitrary and corrupted records.
 
 use proptest::prelude::*;
 
@@ -45,8 +45,7 @@ proptest! {
         prop_assert_eq!(found.map(|(_, offset)| offset.0 as i32), first);
     }
 
-    /// Damage under a right checksum: refused or accepted, never a panic, and what is accepted can
-    /// be searched.
+    /// A corrupted batch with a valid checksum never causes a panic, and can be searched if it is accepted.
     #[test]
     fn damaged_batches_never_panic(
         records in any_records(),

@@ -1,12 +1,11 @@
-//! What the fuzz target `record_batch` starts from.
+//! The seed corpus of the `record_batch` fuzz target.
 
 use std::{fs, path::Path};
 
 use super::*;
 
-/// Every codec under every topic compression, and some that are refused. `OTTLA_WRITE_SEEDS=1`
-/// writes them. Compressors change from release to release: only that the seeds are there is
-/// checked.
+/// The seeds cover every codec with every topic compression, plus some invalid batches. `OTTLA_WRITE_SEEDS=1` writes
+/// them. Compressor output changes between releases, so the test only checks that they exist.
 #[test]
 fn seeds_of_the_fuzzer_are_there() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus/record_batch");

@@ -1,4 +1,4 @@
-//! Each rule of validation, and the code that breaking it gets.
+//! Tests each validation rule and its error code.
 
 use super::*;
 
@@ -102,7 +102,7 @@ fn headers_that_contradict_themselves_are_invalid_records() {
         transactional: true,
         ..rules()
     };
-    // It has to be somebody's.
+    // A transactional batch needs a producer id.
     refused(transactional, &allowed, ErrorCode::InvalidRecord);
     let of_producer = forged(&batch, |b| {
         b[21..23].copy_from_slice(&0x10_i16.to_be_bytes());
@@ -186,7 +186,7 @@ fn bounds_on_timestamps_name_the_records() {
     validate(plain_at(&records, 0), &rules).expect("the producer's clock does not matter");
 }
 
-/// A batch whose base timestamp is another.
+/// A batch with the given base timestamp.
 fn plain_at(records: &[Rec], base_timestamp: i64) -> Bytes {
     let builder = BatchBuilder {
         base_timestamp,

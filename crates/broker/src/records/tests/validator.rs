@@ -1,4 +1,4 @@
-//! What is judged at once, and what beside the async workers.
+//! Tests which batches are validated inline and which on a blocking thread.
 
 use futures::FutureExt;
 
@@ -8,7 +8,7 @@ use super::{
     *,
 };
 
-/// One sound record of so many bytes and a little more.
+/// One valid record with a value of `size` bytes.
 fn large(size: usize) -> Bytes {
     around(&zeros(size), 0, 1)
 }
@@ -46,7 +46,7 @@ fn what_is_large_or_opens_to_much_or_is_compressed_anew_is_not() {
 async fn a_bomb_is_opened_on_another_thread() {
     let bomb = compressed(&large(20 << 20), Compression::Zstd);
     let validator = Validator::new();
-    // A busy machine may let the other thread end before this one looks.
+    // On a busy machine, the blocking thread may finish before the first poll.
     let elsewhere = || validator.validate(bomb.clone(), rules()).now_or_never().is_none();
     assert!((0..50).any(|_| elsewhere()), "on this thread");
     assert_eq!(

@@ -1,4 +1,4 @@
-//! A broker whose applied image lags, with no controller in reach.
+//! Tests a broker whose applied image lags while no controller is reachable.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ pub(in crate::service) fn image(offset: i64, topics: &[(&str, u128)]) -> Arc<Clu
     Arc::new(image)
 }
 
-/// The broker has received, and not applied, that `re-created` has a new id and that `new` exists.
+/// The broker has received, but not applied, an image in which `re-created` has a new id and `new` exists.
 fn lagging() -> ImageStore {
     let images = ImageStore::new();
     images.publish(image(1, &[("live", 7), ("re-created", 8)]));
