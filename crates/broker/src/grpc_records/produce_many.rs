@@ -39,7 +39,7 @@ type Entered = (ProduceRequest, usize, Result<OwnedSemaphorePermit, Status>);
 /// A round that was written, and the producer for the next.
 type Written = (u64, String, Result<Vec<ProducedRecord>, Status>, Option<Producer>);
 
-/// What has been written so far.
+/// The stream's progress so far.
 #[derive(Debug, Default)]
 struct Summary {
     progress: ProduceProgress,

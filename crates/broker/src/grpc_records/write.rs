@@ -41,7 +41,7 @@ pub(super) struct Writing {
     pub(super) deadline: Instant,
 }
 
-/// What all batches of a [`Writing`] have in common.
+/// The options shared by all batches of a [`Writing`].
 #[derive(Clone, Copy)]
 struct BatchOptions {
     /// The authorization to write to the topic.
@@ -57,7 +57,7 @@ struct BatchOptions {
 struct Lane {
     tp: TopicPartition,
     results: Vec<(usize, ProducedRecord)>,
-    /// The sequence for the next batch. `None` if a batch has an unknown outcome.
+    /// The sequence for the next batch. `None` after a failed batch, or if the write is not idempotent.
     sequence: Option<Sequence>,
 }
 

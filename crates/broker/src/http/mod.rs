@@ -32,8 +32,8 @@ pub struct Readiness {
 /// Reports whether the node is ready. It can be called at any time and must not block.
 pub type ReadinessProbe = Arc<dyn Fn() -> Readiness + Send + Sync>;
 
-/// A request extension that decides whether a caller of `/metrics` may read the names of topics and groups. Without it
-/// nobody may.
+/// A request extension that decides whether a caller of `/metrics` may read topic and group names. Without the
+/// extension, the names are withheld.
 #[derive(Clone)]
 pub(crate) struct MetricNamesPolicy(pub(crate) Arc<RequestPredicate>);
 

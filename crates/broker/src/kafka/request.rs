@@ -13,7 +13,7 @@ use storage::{FileRange, Transfer};
 use super::refused_batches::RefusedBatches;
 use crate::service::Service;
 
-/// What a handler knows besides the decoded request.
+/// The context that a handler receives with the decoded request.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     /// The operations available to the sender.

@@ -74,7 +74,7 @@ pub enum RecordError {
     Malformed {
         /// Index of the record in the batch.
         index: i32,
-        /// What is wrong with it.
+        /// The decoding error.
         what: Malformed,
     },
     /// Some well-formed records are invalid, which rejects the whole batch.
@@ -90,7 +90,7 @@ pub enum RecordError {
 pub struct RecordFault {
     /// Index of the record in the batch (`batch_index` of a produce response).
     pub index: i32,
-    /// What is wrong.
+    /// The reason why the record is invalid.
     pub kind: RecordFaultKind,
 }
 

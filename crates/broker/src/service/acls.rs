@@ -16,7 +16,7 @@ use crate::controller_client::ControllerError;
 pub(crate) struct Explanation {
     /// Whether the operation is allowed.
     pub(crate) is_allowed: bool,
-    /// The reason, as a sentence.
+    /// A readable reason for the decision.
     pub(crate) reason: &'static str,
     /// The deciding ACL, or `None` if no ACL decided.
     pub(crate) acl: Option<AclBinding>,

@@ -149,7 +149,7 @@ impl EveryTransaction<'_> {
         confirmation: Confirmation,
     ) -> ListTransactionsResponse {
         let me = self.0.config.node_id;
-        // A transaction that nobody lists counts as hanging, so this broker must know every shard that it was given.
+        // An unlisted transaction counts as hanging, so this broker must know every shard that is assigned to it.
         let lag = self.confirm_coordinators(confirmation).await.err();
         match self.0.transactions.list(filter).await {
             Ok(listed) => ListTransactionsResponse {

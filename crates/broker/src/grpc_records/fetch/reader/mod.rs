@@ -75,7 +75,7 @@ struct Cursor {
     next: Offset,
     /// The epoch of the last record that was sent.
     epoch: Option<LeaderEpoch>,
-    /// Where to stop, once that is known.
+    /// The offset at which to stop, once it is known.
     end: Option<Offset>,
     /// The earliest time for the next poll.
     not_before: Option<Instant>,
