@@ -1,4 +1,4 @@
-//! Java's notation for login modules, as `sasl.jaas.config` has it.
+//! A parser for the JAAS syntax of `sasl.jaas.config`.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,17 @@ use crate::Secret;
 pub struct LoginModule {
     /// The class, without its package: `PlainLoginModule`.
     pub class: String,
-    /// The options. Most of them are secrets, so all are taken for some.
+    /// The options. Most are secrets, so all are treated as secrets.
     pub options: BTreeMap<String, Secret>,
 }
 
-/// Why a text is no login module. It never shows more of the text than an option's name.
+/// Why a JAAS entry cannot be parsed. An error never includes more of the text than an option's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidJaas {
     /// Nothing to read.
     #[error("it is empty: expected MODULE required NAME=\"VALUE\";")]
     Empty,
-    /// The second word is none of Java's.
+    /// The control flag is missing or unknown.
     #[error("after the module's class comes required, requisite, sufficient or optional")]
     Flag,
     /// An option's name without `="…"`.

@@ -1,4 +1,4 @@
-//! A text that nobody is shown.
+//! A string that is hidden from logs and errors.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ impl Secret {
         Self(text.into())
     }
 
-    /// The text, for whoever has to use it.
+    /// Returns the secret text.
     pub fn expose(&self) -> &str {
         &self.0
     }

@@ -133,10 +133,10 @@ impl Authorizer {
         }
     }
 
-    /// Whether there may be any resource of the type to which `client` may do `operation`.
+    /// Whether `client` may perform `operation` on at least one possible resource of this type.
     ///
-    /// An allowance counts unless a denial covers its whole pattern. Where everybody may what no ACL is about, some
-    /// resource is always left, unless everything is denied.
+    /// An ALLOW counts unless a DENY covers its whole pattern. If resources without ACLs are open to everyone, only a
+    /// wildcard DENY makes the result `false`.
     pub fn allows_some(
         &self,
         acls: &AclSet,

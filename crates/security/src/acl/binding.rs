@@ -1,11 +1,11 @@
-//! One ACL: somebody may, or may not, do something to a resource.
+//! ACL bindings, which allow or deny a principal an operation on a resource.
 
 use std::fmt;
 
 use super::{ANY_HOST, CLUSTER, Operation, PatternType, Permission, ResourceType};
 use crate::Principal;
 
-/// One ACL. It is its own identity: there are no two equal ones.
+/// One ACL. It has no id: two ACLs with equal fields are the same ACL.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AclBinding {
     /// The resource type.
@@ -14,7 +14,7 @@ pub struct AclBinding {
     pub pattern_type: PatternType,
     /// A name, a prefix, or `*`.
     pub resource_name: String,
-    /// Whom it concerns; `User:*` is everybody.
+    /// The principal. `User:*` matches every principal.
     pub principal: Principal,
     /// From where: an address, a network such as `10.0.0.0/8`, or `*`.
     pub host: String,
@@ -39,7 +39,7 @@ pub enum InvalidBinding {
 }
 
 impl AclBinding {
-    /// Says why the ACL could never have an effect.
+    /// Rejects an ACL that could never match.
     pub fn check(&self) -> Result<(), InvalidBinding> {
         if self.resource_name.is_empty() {
             return Err(InvalidBinding::EmptyName);

@@ -7,7 +7,7 @@ use super::{ANY_NAME, AclBinding, Operation, PatternType, Permission, ResourceTy
 pub enum PatternFilter {
     /// ACLs of any pattern with exactly this name.
     Any,
-    /// ACLs that would be asked about the resource of this name: literal, `*` and prefixed ones.
+    /// ACLs that apply to the resource with this name: literal, wildcard and prefixed ones.
     Match,
     /// ACLs of this pattern with exactly this name.
     Exactly(PatternType),

@@ -1,4 +1,4 @@
-//! Access control lists: what they say, which there are, and what follows from them.
+//! Access control lists and their evaluation.
 
 mod authorizer;
 mod binding;
@@ -16,5 +16,5 @@ pub use vocabulary::{Operation, PatternType, Permission, ResourceType};
 pub const CLUSTER: &str = "kafka-cluster";
 /// As a literal name: every resource of the type.
 pub const ANY_NAME: &str = "*";
-/// As a host: from wherever.
+/// The wildcard host, which matches every address.
 pub const ANY_HOST: &str = "*";

@@ -7,9 +7,9 @@ use imbl::{OrdMap, OrdSet};
 use super::{ANY_HOST, ANY_NAME, AclBinding, Operation, PatternType, Permission, ResourceType};
 use crate::Principal;
 
-/// Every ACL. Immutable with structural sharing: a clone is free, and one request is judged by one set.
+/// A cluster's ACLs. The maps share structure, so a clone is cheap and each request is authorized against one snapshot.
 ///
-/// A question costs a few look-ups in ordered maps, however many ACLs there are.
+/// An authorization takes a few lookups in ordered maps, regardless of the number of ACLs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AclSet {
     by_type: OrdMap<ResourceType, OfType>,
@@ -26,17 +26,17 @@ pub(super) struct OfType {
 /// ACLs on one pattern, by principal. There is at least one.
 pub(super) type Rules = OrdMap<Principal, OrdSet<Rule>>;
 
-/// What an ACL says to a principal about a resource.
+/// An ACL's host, operation and permission.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Rule {
     host: HostPattern,
-    /// What is done.
+    /// The operation.
     pub operation: Operation,
-    /// Whether it may be done.
+    /// Whether the operation is allowed or denied.
     pub permission: Permission,
 }
 
-/// From where a client comes. Keeps the text, which is the ACL's identity.
+/// A pattern for client addresses. It keeps the original text, which is part of the ACL's identity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct HostPattern {
     text: String,
@@ -110,7 +110,7 @@ impl AclSet {
         self.len == 0
     }
 
-    /// Adds an ACL; `false` where it is there, or concerns a host that is none.
+    /// Adds an ACL. Returns `false` if it already exists or its host is invalid.
     pub fn insert(&mut self, acl: &AclBinding) -> bool {
         let Some(host) = HostPattern::parse(&acl.host) else {
             return false;
@@ -132,7 +132,7 @@ impl AclSet {
         is_new
     }
 
-    /// Takes an ACL away; `false` where there is none such.
+    /// Removes an ACL. Returns `false` if it does not exist.
     pub fn remove(&mut self, acl: &AclBinding) -> bool {
         if !self.contains(acl) {
             return false;
@@ -237,10 +237,10 @@ impl Rule {
     }
 }
 
-/// The keys that a name begins with, longest first.
+/// An iterator over the keys that are prefixes of a name, longest first.
 ///
-/// Keys between a prefix of the name and the name itself share their beginning with it: the greatest key that is
-/// not above what is left of the name either is a prefix, or tells how much of the name the next one can have.
+/// Each step finds the greatest key that is not above the remaining name. That key is either a prefix, or its common
+/// prefix with the name bounds the length of the next match.
 pub(super) struct Prefixes<'a> {
     left: Option<&'a str>,
     keys: &'a OrdMap<String, Rules>,
@@ -273,7 +273,7 @@ impl<'a> Iterator for Prefixes<'a> {
     }
 }
 
-/// The beginning that both have.
+/// The longest common prefix.
 fn shared_prefix<'a>(name: &'a str, other: &str) -> &'a str {
     let same = name.char_indices().zip(other.chars());
     let end = same.take_while(|((_, one), other)| one == other).last();

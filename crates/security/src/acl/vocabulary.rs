@@ -1,4 +1,4 @@
-//! The words of an ACL, with their numbers on Kafka's wire and in the metadata log.
+//! The enums of an ACL, with their codes in the Kafka protocol and the metadata log.
 
 use std::fmt;
 
@@ -19,7 +19,7 @@ macro_rules! words {
                 self as i8
             }
 
-            /// The word of this number. Kafka's "any" and "unknown" are none.
+            /// The value with this code. Returns `None` for Kafka's `ANY` and `UNKNOWN`.
             pub fn from_code(code: i8) -> Option<Self> {
                 Self::ALL_WORDS.iter().copied().find(|word| word.code() == code)
             }
@@ -31,7 +31,7 @@ macro_rules! words {
                 }
             }
 
-            /// Reads it as people write it: in any case, with `-`, `_` or nothing between its parts.
+            /// Parses a name, ignoring case and separators such as `-` and `_`.
             pub fn from_text(text: &str) -> Option<Self> {
                 let letters = |text: &str| {
                     let letters = text.chars().filter(char::is_ascii_alphanumeric);
@@ -51,7 +51,7 @@ macro_rules! words {
 }
 
 words! {
-    /// What an ACL is about.
+    /// The type of resource that an ACL applies to.
     ResourceType {
         /// Topics, by name.
         Topic = 2 "TOPIC",
@@ -69,7 +69,7 @@ words! {
 }
 
 words! {
-    /// How an ACL's resource name is meant.
+    /// How an ACL's resource name is matched.
     PatternType {
         /// The resource of exactly this name, or every one where the name is `*`.
         Literal = 3 "LITERAL",
@@ -93,7 +93,7 @@ words! {
         Delete = 6 "DELETE",
         /// Changing it.
         Alter = 7 "ALTER",
-        /// Seeing that it is there, and how.
+        /// Describing the resource.
         Describe = 8 "DESCRIBE",
         /// What only nodes do.
         ClusterAction = 9 "CLUSTER_ACTION",
@@ -123,8 +123,8 @@ words! {
 }
 
 impl Operation {
-    /// Whether who may do this may also do `other`: whoever may read may see, and so on. Only what is allowed
-    /// implies something; a denial holds for its own operation alone.
+    /// Whether allowing this operation also allows `other`, as READ allows DESCRIBE. A DENY implies nothing: it applies
+    /// only to its own operation.
     pub const fn implies(self, other: Self) -> bool {
         matches!(
             (self, other),

@@ -1,10 +1,10 @@
-//! From a certificate's distinguished name to a user's: `ssl.principal.mapping.rules`.
+//! Maps a certificate's distinguished name to a principal (`ssl.principal.mapping.rules`).
 
 use regex::{Captures, Regex};
 
 use super::Principal;
 
-/// Rules of which the first one counts that fits a whole name.
+/// An ordered list of mapping rules. The first rule that matches the whole name applies.
 #[derive(Clone, Debug)]
 pub struct PrincipalMapping(Vec<Rule>);
 
@@ -27,7 +27,7 @@ enum Letters {
     Upper,
 }
 
-/// Rules that cannot be read.
+/// Why mapping rules cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidMapping {
     /// Not a rule.
@@ -60,7 +60,7 @@ impl Default for PrincipalMapping {
 }
 
 impl PrincipalMapping {
-    /// Reads rules. Patterns may have commas, so the text is no list that could be split. An empty one is `DEFAULT`.
+    /// Parses the rules. Patterns may contain commas, so the text cannot simply be split. Empty text means `DEFAULT`.
     pub fn parse(text: &str) -> Result<Self, InvalidMapping> {
         let mut rest = text.trim();
         if rest.is_empty() {
@@ -81,7 +81,8 @@ impl PrincipalMapping {
         Ok(Self(rules))
     }
 
-    /// The user of this name; `None`: no rule fits, and nobody can be let in.
+    /// Maps a distinguished name. Returns `None` if no rule matches or the result is empty; the client must then be
+    /// rejected.
     pub fn principal(&self, distinguished_name: &str) -> Option<Principal> {
         let name = self.0.iter().find_map(|rule| rule.apply(distinguished_name))?;
         (!name.is_empty()).then(|| Principal::user(&name))
@@ -141,7 +142,7 @@ impl Rule {
     }
 }
 
-/// What stands before the next slash that has no backslash before it, and what stands behind it.
+/// Splits `text` at the first unescaped slash.
 fn to_slash(text: &str) -> Option<(&str, &str)> {
     let mut escaped = false;
     for (at, character) in text.char_indices() {
@@ -170,8 +171,8 @@ fn has_named_groups(pattern: &Regex, replacement: &str) -> bool {
     true
 }
 
-/// Puts groups where Java does: `$1` is the first one whatever follows it, as many digits count as there are groups
-/// for, and a backslash takes the next character as it is. A group that the pattern does not have stays as it stands.
+/// Expands group references as Java does. A reference takes as many digits as still form a valid group number, and a
+/// backslash escapes the next character. A number that names no group is left as it is.
 fn expand(replacement: &str, groups: &Captures<'_>) -> String {
     let mut expanded = String::new();
     let mut rest = replacement.chars().peekable();

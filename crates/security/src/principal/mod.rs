@@ -1,4 +1,4 @@
-//! Whom a client has proved to be.
+//! Principals: the identities of authenticated clients.
 
 mod mapping;
 
@@ -8,21 +8,21 @@ use std::sync::Arc;
 
 pub use mapping::{InvalidMapping, PrincipalMapping};
 
-/// A name with its kind, as Kafka writes it: `User:alice`. In an ACL `User:*` stands for everybody.
+/// A principal type and name in Kafka's notation, such as `User:alice`. In an ACL, `User:*` matches every principal.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal(Arc<str>);
 
-/// A text that names no principal.
+/// A string that is not a valid principal.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is no principal: expected a kind and a name, such as User:alice")]
 pub struct InvalidPrincipal(pub String);
 
 impl Principal {
-    /// The kind of people and programs.
+    /// The principal type of users and applications.
     pub const USER: &'static str = "User";
-    /// Whoever has proved nothing.
+    /// The principal of unauthenticated clients.
     pub const ANONYMOUS: &'static str = "User:ANONYMOUS";
-    /// In an ACL: everybody, `User:ANONYMOUS` too.
+    /// The ACL wildcard. It matches every principal, including `User:ANONYMOUS`.
     pub const EVERYBODY: &'static str = "User:*";
 
     /// The user of this name.
@@ -30,12 +30,12 @@ impl Principal {
         Self(format!("{}:{name}", Self::USER).into())
     }
 
-    /// Whoever has proved nothing.
+    /// Returns the principal of unauthenticated clients.
     pub fn anonymous() -> Self {
         Self(Self::ANONYMOUS.into())
     }
 
-    /// Reads `Kind:name`. Only the first colon divides: names may have some of their own.
+    /// Parses `Kind:name`. It splits at the first colon, because names may contain colons.
     pub fn parse(text: &str) -> Result<Self, InvalidPrincipal> {
         match text.split_once(':') {
             Some((kind, name)) if !kind.is_empty() && !name.is_empty() => Ok(Self(text.into())),
@@ -48,7 +48,7 @@ impl Principal {
         &self.0
     }
 
-    /// The part behind the kind.
+    /// The name without the principal type.
     pub fn name(&self) -> &str {
         self.0.split_once(':').map_or(&self.0, |(_, name)| name)
     }

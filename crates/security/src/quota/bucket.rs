@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::windows::{WINDOW, WINDOWS};
 
-/// What a client may still change. A change that was begun with a full bucket may leave a debt.
+/// A client's remaining mutation budget. A large mutation may overdraw it, even if the bucket was full.
 #[derive(Clone, Copy, Debug)]
 pub struct Bucket {
     /// Below 0 while there is a debt.
@@ -24,7 +24,7 @@ impl Bucket {
         }
     }
 
-    /// Takes `amount`: what was changed was changed, whatever it leaves. Who owes something may not begin another change.
+    /// Deducts `amount`, even if that overdraws the bucket. A client in debt may not start another mutation.
     pub fn take(&mut self, amount: f64, rate: f64, now: Instant) {
         self.fill(rate, now);
         self.left -= amount;
@@ -52,7 +52,7 @@ impl Bucket {
     }
 }
 
-/// A full bucket holds what all windows together allow.
+/// The bucket's capacity: the quota of all windows together.
 fn most(rate: f64) -> f64 {
     rate * (WINDOW * WINDOWS).as_secs_f64()
 }

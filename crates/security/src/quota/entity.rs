@@ -1,4 +1,4 @@
-//! For whom quotas are set, and which there are.
+//! Quota entities and quota keys.
 
 use std::net::IpAddr;
 
@@ -7,20 +7,20 @@ use imbl::OrdMap;
 /// One part of a quota's entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuotaName {
-    /// Everybody for whom nothing more exact is set.
+    /// The default, which applies unless a more specific quota is set.
     Default,
     /// Exactly this user, client id or address.
     Exactly(String),
 }
 
-/// Whom a quota is set for: a user, a client id, both together, or an address.
+/// The entity that a quota applies to: a user, a client id, both together, or an IP address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuotaEntity {
     /// The principal's name, without its kind.
     pub user: Option<QuotaName>,
     /// The client's name for itself.
     pub client_id: Option<QuotaName>,
-    /// The client's address; stands alone.
+    /// The client's IP address. It cannot be combined with the other parts.
     pub ip: Option<QuotaName>,
 }
 
@@ -66,19 +66,19 @@ impl QuotaKey {
     }
 }
 
-/// How far a whole number may be from one, as in Kafka: clients compute them.
+/// The fractional part tolerated in an integer quota, as in Kafka. Clients compute these values in floating point.
 const TOLERANCE: f64 = 1e-6;
 
 /// Every quota of a cluster. An entity without any is not in it.
 pub type QuotaSet = OrdMap<QuotaEntity, OrdMap<QuotaKey, f64>>;
 
-/// A quota that could never hold for anybody.
+/// Why a quota is invalid.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum InvalidQuota {
     /// Neither a user nor a client id nor an address.
     #[error("the entity is empty: it needs a user, a client-id or an ip")]
     Nobody,
-    /// Addresses stand alone.
+    /// An IP address is combined with a user or client id.
     #[error("an ip stands alone in an entity, without user or client-id")]
     Mixed,
     /// Not an address.
@@ -87,26 +87,26 @@ pub enum InvalidQuota {
     /// Connections are limited by address, everything else by user and client id.
     #[error("{0} is not a quota of this kind of entity")]
     Key(&'static str),
-    /// Bytes and connections are whole.
+    /// A byte or connection rate is not an integer.
     #[error("{key}={value} is not a whole number")]
     Fraction {
         /// The quota.
         key: &'static str,
-        /// What it was to be.
+        /// The rejected value.
         value: f64,
     },
-    /// Nothing could be done any more, or it is no number.
+    /// The value is not a positive, finite number.
     #[error("{key}={value} is not above 0")]
     Value {
         /// The quota.
         key: &'static str,
-        /// What it was to be.
+        /// The rejected value.
         value: f64,
     },
 }
 
 impl QuotaEntity {
-    /// Says why nobody could be meant.
+    /// Validates the entity.
     pub fn check(&self) -> Result<(), InvalidQuota> {
         match (&self.user, &self.client_id, &self.ip) {
             (None, None, None) => Err(InvalidQuota::Nobody),
@@ -120,13 +120,13 @@ impl QuotaEntity {
 }
 
 impl QuotaKey {
-    /// Says why `entity` cannot have this quota.
+    /// Validates this key and `value` for `entity`.
     pub fn check(self, entity: &QuotaEntity, value: f64) -> Result<(), InvalidQuota> {
         if (self == Self::ConnectionCreationRate) != entity.ip.is_some() {
             return Err(InvalidQuota::Key(self.as_str()));
         }
         let key = self.as_str();
-        // Not a number is not above 0 either.
+        // This also rejects NaN.
         if !(value > 0.0 && value.is_finite()) {
             return Err(InvalidQuota::Value { key, value });
         }

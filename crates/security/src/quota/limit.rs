@@ -1,27 +1,27 @@
-//! Which of the quotas holds for a client, and with whom it shares it.
+//! Resolves which quota applies to a client, and which clients share it.
 
 use super::{QuotaEntity, QuotaKey, QuotaName, QuotaSet};
 
-/// Who uses up a limit together.
+/// The group of clients that share one limit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct QuotaScope {
-    /// All clients of this user, or those of anybody.
+    /// The user, or `None` for all users.
     pub user: Option<String>,
-    /// Those with this client id, or with any.
+    /// The client id, or `None` for all client ids.
     pub client_id: Option<String>,
 }
 
-/// A quota that holds for a client.
+/// A quota that applies to a client.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Limit {
     /// With whom it is shared.
     pub sharers: QuotaScope,
-    /// How much a second.
+    /// The allowed amount per second.
     pub rate: f64,
 }
 
-/// Where a limit is looked for, the most exact place first: the user as named or by default, then the client id, each
-/// as named (`true`), by default (`false`) or not at all.
+/// The quota entities in order of precedence, as (user, client id). Each part is the exact name (`true`), the default
+/// (`false`) or absent.
 const PLACES: [(Option<bool>, Option<bool>); 8] = [
     (Some(true), Some(true)),
     (Some(true), Some(false)),
@@ -33,7 +33,7 @@ const PLACES: [(Option<bool>, Option<bool>); 8] = [
     (None, Some(false)),
 ];
 
-/// What holds for a user's client. `user` is the principal's name, without its kind.
+/// Returns the limit that applies to a client. `user` is the principal's name without its type.
 pub fn limit(quotas: &QuotaSet, key: QuotaKey, user: &str, client_id: &str) -> Option<Limit> {
     if quotas.is_empty() {
         return None;

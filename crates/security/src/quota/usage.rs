@@ -12,7 +12,7 @@ use super::windows::{WINDOW, WINDOWS, Windows};
 const LONGEST_FOR_TIME: Duration = WINDOW;
 /// The burst allowed to an idle client: the quota of all complete windows.
 const AT_ONCE: Duration = Duration::from_secs(WINDOWS as u64 - 1);
-/// Accounts are looked through for idle ones whenever there are twice as many as after the last time, or this many.
+/// Idle entries are evicted when the entry count has doubled since the last eviction and is at least this large.
 const FEW: usize = 1000;
 
 /// Whether a request is served now or must be retried.
@@ -32,7 +32,7 @@ impl Given {
         }
     }
 
-    /// Has it wait for `wait` at least.
+    /// Raises the throttle time to at least `wait`.
     pub fn at_least(self, wait: Duration) -> Self {
         match self {
             Self::Now(other) => Self::Now(other.max(wait)),
@@ -41,12 +41,12 @@ impl Given {
     }
 }
 
-/// What was used at a broker. Nothing is noted of clients without a limit.
+/// Quota usage on one broker. Clients without a limit are not tracked.
 #[derive(Debug, Default)]
 pub struct Usage {
     rates: HashMap<(QuotaKey, QuotaScope), Windows>,
     changes: HashMap<QuotaScope, Bucket>,
-    /// As many accounts may there be before idle ones are looked for.
+    /// The entry count that triggers the next eviction of idle entries.
     room: usize,
 }
 
@@ -63,8 +63,8 @@ impl Usage {
         }
     }
 
-    /// Notes what a client is to be given, unless it has used too much: then it asks again later, and nothing is noted.
-    /// One that has used nothing lately is given whatever it is, or it would never get an answer above its limit.
+    /// Charges a response to the quota. If that would exceed the quota, nothing is charged and the client must retry. A
+    /// client with no recent usage is always served, or a response larger than its limit could never be sent.
     pub fn charge_or_hold(&mut self, key: QuotaKey, limit: &Limit, amount: f64, now: Instant) -> Given {
         self.make_room(now);
         let windows = self.rates.entry((key, limit.sharers.clone())).or_default();
@@ -75,7 +75,7 @@ impl Usage {
             return Given::Now(wait);
         }
         windows.note(-amount, now);
-        // By then everything is forgotten that counts now.
+        // By then all current usage has expired.
         Given::Later(wait.min(WINDOW * WINDOWS))
     }
 
@@ -86,7 +86,7 @@ impl Usage {
         (limit.rate * AT_ONCE.as_secs_f64() - used).max(0.0)
     }
 
-    /// The bucket that changes are taken from.
+    /// The token bucket for controller mutations.
     pub fn changes(&mut self, limit: &Limit, now: Instant) -> &mut Bucket {
         self.make_room(now);
         self.changes

@@ -1,4 +1,4 @@
-//! How much was used lately: Kafka's eleven windows of a second.
+//! Rate measurement over Kafka's eleven one-second windows.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ pub const WINDOWS: u32 = 11;
 /// `quota.window.size.seconds`.
 pub const WINDOW: Duration = Duration::from_secs(1);
 
-/// However much was used, nobody waits for longer.
+/// The maximum throttle time.
 const LONGEST: Duration = Duration::from_secs(3600);
 
 /// What was used in the last eleven seconds.
@@ -22,7 +22,7 @@ struct Used {
 }
 
 impl Windows {
-    /// Counts `amount`, which may be below 0: what was counted and then not given.
+    /// Records `amount`. A negative amount refunds usage that was recorded but not served.
     pub fn note(&mut self, amount: f64, now: Instant) {
         self.forget(now);
         match self.0.back_mut() {
@@ -31,19 +31,19 @@ impl Windows {
         }
     }
 
-    /// All that counts.
+    /// The total usage in the unexpired windows.
     pub fn used(&mut self, now: Instant) -> f64 {
         self.forget(now);
         self.0.iter().map(|window| window.amount).sum()
     }
 
-    /// How long whoever used this has to wait so that it was no more than `limit` a second.
+    /// The throttle time that brings the average rate down to `limit` per second.
     pub fn wait(&mut self, limit: f64, now: Instant) -> Duration {
         let used = self.used(now);
         let Some(oldest) = self.0.front() else {
             return Duration::ZERO;
         };
-        // A client that has just come has not used much for long: as if there had been ten quiet windows before.
+        // Measure over at least ten windows, so that a new client's first requests do not look like a high rate.
         let elapsed = now.saturating_duration_since(oldest.since);
         let missing = (WINDOWS - 1).saturating_sub(elapsed.as_secs() as u32);
         let span = (elapsed + WINDOW * missing).as_secs_f64();
@@ -51,12 +51,12 @@ impl Windows {
         if over <= 0.0 {
             return Duration::ZERO;
         }
-        // What a tiny limit makes of a large amount may be more than a duration can hold.
+        // A large amount with a tiny limit could overflow a `Duration`.
         let seconds = (over / limit * span).min(LONGEST.as_secs_f64());
         Duration::from_secs_f64(seconds)
     }
 
-    /// Whether nothing is left that counts.
+    /// Whether all recorded usage has expired.
     pub fn is_idle(&mut self, now: Instant) -> bool {
         self.forget(now);
         self.0.is_empty()

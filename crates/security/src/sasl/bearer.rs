@@ -3,22 +3,23 @@
 use super::Reason;
 use crate::Secret;
 
-/// What a client is told whose token is refused, as an answer without an error. It then says [`FAILURE_ACK`].
+/// The challenge that reports a rejected token. It is sent without an error code, and the client replies with
+/// [`FAILURE_ACK`].
 pub(super) const REFUSAL: &[u8] = br#"{"status":"invalid_token"}"#;
 
-/// With this a client accepts a refusal.
+/// The client's acknowledgement of a rejection.
 pub(super) const FAILURE_ACK: &[u8] = b"\x01";
 
 /// `n,[a=authzid],\x01auth=Bearer token\x01…\x01`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct BearerMessage {
-    /// Whom the client wants to act for; empty where it does not say.
+    /// The authorization id, or empty if the client sent none.
     pub(super) acts_for: String,
     pub(super) token: Secret,
 }
 
 impl BearerMessage {
-    /// Reads the message. Its errors tell nothing of what it says.
+    /// Parses the message. Errors never include its content.
     pub(super) fn read(bytes: &[u8]) -> Result<Self, Reason> {
         const SHAPE: Reason = Reason::Malformed("an OAUTHBEARER message is n,a=…, and auth=Bearer …");
         let text = str::from_utf8(bytes).map_err(|_| SHAPE)?;
@@ -29,7 +30,7 @@ impl BearerMessage {
             named => named.strip_prefix("a=").ok_or(SHAPE)?,
         };
         let pairs = pairs.strip_suffix("\x01\x01").ok_or(SHAPE)?;
-        // Others are extensions (KIP-342), which mean nothing to us.
+        // The other pairs are extensions (KIP-342), which are ignored.
         let mut pairs = pairs.split('\x01').filter_map(|pair| pair.split_once('='));
         let (_, credentials) = pairs.find(|(key, _)| *key == "auth").ok_or(SHAPE)?;
         let (scheme, token) = credentials.split_once(' ').ok_or(SHAPE)?;

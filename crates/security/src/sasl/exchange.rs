@@ -12,11 +12,11 @@ use crate::scram::{ScramChallenge, ScramCredential, ScramMechanism, ScramServer}
 /// A lookup that the exchange needs before it can continue. It may be slow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// What is kept of the user's password ([`scram::credential_for`](crate::scram::credential_for)), and a new nonce.
+    /// Look up the user's credential ([`scram::credential_for`](crate::scram::credential_for)) and generate a nonce.
     Credential {
-        /// Whose.
+        /// The user name.
         user: String,
-        /// For which hash.
+        /// The SCRAM mechanism.
         mechanism: ScramMechanism,
     },
     /// Whether this is the user's password.
@@ -49,9 +49,9 @@ pub enum Finding {
 /// Whether a password is the user's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PasswordCheck {
-    /// It is.
+    /// The password is correct.
     Right,
-    /// It is not, or there is no such user.
+    /// The password is wrong, or the user does not exist.
     Wrong,
 }
 
@@ -66,7 +66,7 @@ pub(super) enum Exchange {
     Challenged(Box<ScramChallenge>),
     /// This user's password is being checked.
     Named(String),
-    /// A token is being checked; the client wants to act for this user, or does not say.
+    /// A token is being validated. `acts_for` is the authorization id, which may be empty.
     Presented { acts_for: String },
     /// The client was notified that its token is rejected, and must acknowledge that.
     Declined(TokenError),
@@ -89,7 +89,7 @@ pub(super) struct Proved {
     pub(super) user: String,
     /// The last message to the client; may be empty.
     pub(super) last: Vec<u8>,
-    /// For how long the proof counts, where it says so.
+    /// The remaining lifetime of the credential, if it expires.
     pub(super) valid_for: Option<Duration>,
 }
 

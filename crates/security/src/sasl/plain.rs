@@ -11,7 +11,7 @@ pub(super) struct PlainMessage {
 }
 
 impl PlainMessage {
-    /// Reads the message. Its errors tell nothing of what it says.
+    /// Parses the message. Errors never include its content.
     pub(super) fn read(bytes: &[u8]) -> Result<Self, Reason> {
         let text = str::from_utf8(bytes).map_err(|_| Reason::Malformed("a PLAIN message is UTF-8"))?;
         let parts: Vec<&str> = text.splitn(4, '\0').collect();

@@ -10,7 +10,7 @@ pub enum Reason {
     /// The message is malformed for its mechanism.
     #[error("malformed message: {0}")]
     Malformed(&'static str),
-    /// Something else than a login, or a login at the wrong moment.
+    /// The request is not allowed at this stage of authentication.
     #[error("{0}")]
     OutOfTurn(&'static str),
     /// The listener does not have the mechanism.

@@ -12,7 +12,7 @@ use crate::scram::{self, ScramCredentials, ScramMechanism};
 /// How a client may log in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Mechanism {
-    /// Name and password as they are: for encrypted connections.
+    /// The user name and password in clear text, intended for encrypted connections.
     Plain,
     /// A proof of the password.
     Scram(ScramMechanism),
@@ -29,7 +29,7 @@ impl Mechanism {
         Self::OAuthBearer,
     ];
 
-    /// As SASL names it.
+    /// The SASL mechanism name.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",

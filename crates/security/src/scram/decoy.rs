@@ -4,12 +4,13 @@ use super::{ITERATIONS, ScramCredential, ScramMechanism};
 
 /// Letters of the salts that Kafka's tools make.
 const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
-/// How long a salt is where no other shows it.
+/// The salt length if there is no real credential to imitate.
 const SALT_LEN: usize = 26;
 
 impl ScramCredential {
-    /// A credential that no password fits. `model` is one that the cluster keeps, always the same where possible: the
-    /// made-up salt looks like its salt, and is the same at every broker and after every restart, as a real one's is.
+    /// Creates a credential that matches no password. `model` is a stored credential, and should be the same on every
+    /// call. The fake salt resembles its salt and, like a real one, is the same on every broker and after every
+    /// restart.
     pub fn decoy(mechanism: ScramMechanism, user: &str, model: Option<&Self>) -> Self {
         let secret = model.map_or(&b""[..], |model| &model.server_key);
         let mut salt = Vec::new();

@@ -1,4 +1,4 @@
-//! From a password to what is kept of it (RFC 5802, section 3).
+//! SCRAM key derivation (RFC 5802, section 3).
 
 use std::num::NonZeroU32;
 
@@ -42,8 +42,8 @@ impl ScramMechanism {
     }
 }
 
-/// Hashes a password as often as `iterations` says: the one dear step of a login, some milliseconds. What comes out is
-/// as good as the password.
+/// Derives the salted password. This is the only expensive step of a login, and takes some milliseconds. The result is
+/// as sensitive as the password.
 pub fn salted_password(
     mechanism: ScramMechanism,
     password: &str,
@@ -70,7 +70,7 @@ pub(super) fn server_key(mechanism: ScramMechanism, salted_password: &[u8]) -> h
 }
 
 impl ScramCredential {
-    /// What is kept of a password.
+    /// Derives a credential from a password.
     pub fn from_password(
         mechanism: ScramMechanism,
         salt: Vec<u8>,
@@ -81,7 +81,7 @@ impl ScramCredential {
         Self::from_salted_password(mechanism, salt, iterations.get(), &salted)
     }
 
-    /// What is kept of a password that its owner has hashed, as Kafka's tools do.
+    /// Derives a credential from a password that the client has already salted, as Kafka's tools do.
     pub fn from_salted_password(
         mechanism: ScramMechanism,
         salt: Vec<u8>,

@@ -1,13 +1,14 @@
-//! Looking users up among what a cluster keeps of their passwords.
+//! Lookups in the cluster's SCRAM credentials.
 
 use imbl::OrdMap;
 
 use super::{ScramCredential, ScramMechanism};
 
-/// What a cluster keeps of passwords, by user and mechanism.
+/// The cluster's SCRAM credentials, by user and mechanism.
 pub type ScramCredentials = OrdMap<(String, ScramMechanism), ScramCredential>;
 
-/// The user's credential. Who has none gets one that no password fits: the exchange goes on as with any other user.
+/// Returns the user's credential. An unknown user gets a decoy that matches no password, so the exchange proceeds as
+/// usual.
 pub fn credential_for(all: &ScramCredentials, user: &str, mechanism: ScramMechanism) -> ScramCredential {
     if let Some(credential) = all.get(&(user.to_owned(), mechanism)) {
         return credential.clone();

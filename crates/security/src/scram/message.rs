@@ -1,20 +1,20 @@
-//! The messages of SCRAM (RFC 5802, section 7), read from the bytes as they came: they are signed as they came.
+//! Parsers for SCRAM messages (RFC 5802, section 7). They keep the original text, because the signatures cover it.
 
 use std::borrow::Cow;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-/// Why an exchange does not go on. Clients are told none of it.
+/// Why a SCRAM exchange failed. The reason is never sent to clients.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScramError {
     /// Not UTF-8, or not built as the RFC has it.
     #[error("malformed SCRAM message: {0}")]
     Malformed(&'static str),
-    /// A client that wants what we do not have.
+    /// The peer requires an unsupported feature.
     #[error("{0} is not supported")]
     Unsupported(&'static str),
-    /// Somebody wants to act as somebody else.
+    /// The authorization id differs from the user name.
     #[error("the client asks to act as another user")]
     OtherUser,
     /// The nonce is not that of this exchange.
@@ -140,7 +140,7 @@ impl<'a> ClientFirst<'a> {
         {
             return Err(ScramError::Unsupported("login with a delegation token"));
         }
-        // Who one is and whom one acts for is the same here.
+        // An authorization id must equal the user name.
         let acts_for = match authzid.strip_prefix("a=") {
             Some(name) => unescape(name)?,
             None if authzid.is_empty() => String::new(),

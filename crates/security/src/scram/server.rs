@@ -58,7 +58,7 @@ impl ScramServer {
         &self.user
     }
 
-    /// The answer to the first message. `server_nonce`: printable ASCII without commas, never used before.
+    /// Builds the server-first message. `server_nonce` must be unique, printable ASCII without commas.
     pub fn challenge(self, credential: ScramCredential, server_nonce: &str) -> ScramChallenge {
         let nonce = format!("{}{server_nonce}", self.client_nonce);
         let server_first = format!(
@@ -81,12 +81,13 @@ impl ScramChallenge {
         self.server_first.as_bytes()
     }
 
-    /// Who the client wants to be, and is once [`prove`](Self::prove) says so.
+    /// The claimed user name. It is authenticated once [`prove`](Self::prove) succeeds.
     pub fn user(&self) -> &str {
         &self.asked.user
     }
 
-    /// Checks the client's final message; what comes out proves to the client that the server knows its password too.
+    /// Verifies the client-final message. Returns the server-final message, which authenticates the server to the
+    /// client.
     pub fn prove(&self, message: &[u8]) -> Result<Vec<u8>, ScramError> {
         let last = ClientFinal::read(message)?;
         // Some clients say that they asked for no authorization id where they asked for their own.

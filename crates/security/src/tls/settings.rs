@@ -89,12 +89,12 @@ pub struct Renewal {
     pub may_drop_names: bool,
 }
 
-/// What a node is told of TLS between the nodes of its cluster.
+/// A node's settings for TLS between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeTlsSettings {
     /// The node's own certificate, and the cluster's CA.
     pub tls: TlsSettings,
-    /// How far the cluster is on its way to TLS.
+    /// The stage of the migration to TLS.
     pub step: TlsStep,
     /// `node.id`, which the certificate must name.
     pub node_id: i32,
@@ -102,15 +102,15 @@ pub struct NodeTlsSettings {
     pub hosts: Vec<String>,
 }
 
-/// How far a cluster is on its way from plain connections to TLS (`ottla.internal.tls`). Each step is a rolling restart, so
-/// that at any time every node reaches every other.
+/// The stage of a cluster's migration from plaintext to TLS (`ottla.internal.tls`). Each stage is one rolling restart,
+/// so that all nodes can always reach each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TlsStep {
-    /// The node takes both kinds of connections, and makes plain ones.
+    /// The node accepts plaintext and TLS, and connects with plaintext.
     Accept,
-    /// It takes both kinds, and makes connections with TLS.
+    /// The node accepts plaintext and TLS, and connects with TLS.
     Dial,
-    /// It serves nodes that have shown a certificate, and no others.
+    /// The node serves only nodes that present a certificate.
     #[default]
     Require,
 }

@@ -1,4 +1,4 @@
-//! What a token says, judged once its signature has been.
+//! Validation of a token's claims, after its signature has been verified.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ pub(super) fn judge(
     if subject.is_empty() {
         return Err(TokenError::Claim(settings.subject_claim.clone()));
     }
-    // One that only counts because clocks differ counts for as long as they may.
+    // A token that is valid only because of the allowed clock skew stays valid until that allowance ends.
     let rest = expires.checked_sub(now).filter(|rest| !rest.is_zero());
     Ok(Token {
         subject,
@@ -67,7 +67,7 @@ fn text<'a>(claims: &'a Claims, name: &str) -> Result<&'a str, TokenError> {
     claim(claims.get(name).and_then(Value::as_str), name)
 }
 
-/// One text, or a list of them.
+/// Reads a claim that is a string or an array of strings.
 fn texts(claims: &Claims, name: &str) -> Result<Vec<String>, TokenError> {
     let found = match claims.get(name) {
         Some(Value::String(one)) => Some(vec![one.clone()]),

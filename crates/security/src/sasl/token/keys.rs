@@ -9,15 +9,15 @@ use serde::Deserialize;
 
 use super::TokenError;
 
-/// A file that has no keys to check tokens with.
+/// Why a key set cannot be used to verify tokens.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidKeys {
     /// Not a JSON Web Key Set.
     #[error("no JSON Web Key Set (line {line}, column {column})")]
     Malformed {
-        /// Where reading ended.
+        /// The line of the parse error.
         line: usize,
-        /// Where reading ended.
+        /// The column of the parse error.
         column: usize,
     },
     /// Nothing in it can check a signature.
@@ -70,14 +70,14 @@ impl Algorithm {
     }
 }
 
-/// The keys by which a provider's tokens are known. Without any, no token is.
+/// The keys that verify a provider's tokens. An empty set rejects every token.
 #[derive(Clone, Debug, Default)]
 pub struct KeySet(Vec<Key>);
 
 #[derive(Clone, Debug)]
 struct Key {
     id: Option<String>,
-    /// Where the provider says it: the only algorithm that the key is for.
+    /// The only algorithm allowed for this key, if the provider specifies one.
     algorithm: Option<String>,
     public: PublicKey,
 }
@@ -110,7 +110,7 @@ struct WrittenKey {
 }
 
 impl KeySet {
-    /// Reads a provider's key set. Keys for other purposes, secret ones and those of unknown kinds are passed over.
+    /// Parses a provider's key set. Skips symmetric keys, keys of unknown types and keys that are not for signatures.
     pub fn read(json: &[u8]) -> Result<Self, InvalidKeys> {
         let written: Written = serde_json::from_slice(json).map_err(|error| InvalidKeys::Malformed {
             line: error.line(),
@@ -129,7 +129,7 @@ impl KeySet {
         self.0.len()
     }
 
-    /// Whether a key of the provider signed `message`: the one that the token names, or any.
+    /// Verifies the signature of `message` with the key named `id`, or with any key if `id` is `None`.
     pub(super) fn check(
         &self,
         algorithm: Algorithm,
@@ -207,7 +207,7 @@ impl PublicKey {
     }
 }
 
-/// Some providers write numbers as Java does, with a zero in front.
+/// Strips leading zeros, which some providers add, as Java does.
 fn without_leading_zeros(number: &[u8]) -> &[u8] {
     let zeros = number.iter().take_while(|&&byte| byte == 0).count();
     &number[zeros..]

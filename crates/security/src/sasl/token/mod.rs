@@ -40,13 +40,13 @@ pub enum TokenError {
     /// The algorithm is `none`, symmetric or unsupported.
     #[error("its algorithm {0:?} is not among those that count: RS, PS, ES256, ES384 and EdDSA")]
     Algorithm(String),
-    /// The provider's keys do not have it. They may have changed since they were read.
+    /// The key set has no matching key. The provider may have rotated its keys since they were loaded.
     #[error("the identity provider has no key {0:?} for it")]
     UnknownKey(Option<String>),
     /// Somebody else signed it, or it was changed.
     #[error("its signature is wrong")]
     Signature,
-    /// A claim that is not there, or not of its type.
+    /// A claim is missing or has the wrong type.
     #[error("its claim {0:?} is missing, or not of its type")]
     Claim(String),
     /// The token has expired.
