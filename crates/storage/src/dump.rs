@@ -1,8 +1,6 @@
-//! Prints a segment's files in the words of Kafka's `kafka-dump-log`, through the code that reads them
-//! in earnest.
+//! Prints a segment's files in the format of Kafka's `kafka-dump-log`, using the broker's own parsers.
 //!
-//! Nothing is changed and nothing is trusted: what does not fit is printed as such, and counted in the
-//! [`DumpSummary`].
+//! A dump never modifies a file. Invalid data is reported in the output and counted in the [`DumpSummary`].
 
 use std::{
     ffi::OsStr,
@@ -26,25 +24,25 @@ pub struct DumpOptions {
     pub deep: bool,
     /// `--print-data-log`: each record's key and value too; means `deep`.
     pub print_data: bool,
-    /// `--verify-index-only`: only the index entries that do not fit the log.
+    /// `--verify-index-only`: print only the index entries that do not match the log.
     pub verify_only: bool,
     /// `--max-bytes`: end after this many bytes of a `.log` file.
     pub max_bytes: Option<u64>,
 }
 
-/// What a dump came across.
+/// The counts of valid and invalid data in a dump.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DumpSummary {
     /// Batches, index entries or producers printed.
     pub entries: u64,
-    /// Entries that do not fit: invalid batches, index entries that point elsewhere.
+    /// The number of invalid batches and of index entries that do not match the log.
     pub invalid: u64,
-    /// Bytes at the end of a `.log` that are no batch.
+    /// The number of trailing bytes that do not form a batch or an index entry.
     pub invalid_bytes: u64,
 }
 
 impl DumpSummary {
-    /// Whether everything was as it should be.
+    /// Whether the dump found no invalid data.
     pub fn is_sound(&self) -> bool {
         self.invalid == 0 && self.invalid_bytes == 0
     }
@@ -53,13 +51,13 @@ impl DumpSummary {
 /// Why a file could not be printed.
 #[derive(Debug, thiserror::Error)]
 pub enum DumpError {
-    /// The name is none of a segment's file names.
+    /// The file name is not that of a segment file.
     #[error(
         "{} is no segment file: expected twenty digits and .log, .index, .timeindex, .txnindex or .snapshot",
         .0.display()
     )]
     NotASegmentFile(PathBuf),
-    /// An index has no log beside it that its entries could be compared with.
+    /// The `.log` file that is needed to verify an index is missing.
     #[error("{} is missing, the log that {} is an index of", log.display(), index.display())]
     NoLogBeside {
         /// The index.
@@ -102,7 +100,7 @@ pub fn dump_segment(
     }
 }
 
-/// The line above what is printed of a file; written once the file is known to be there.
+/// Prints the heading of a file's dump. Call it only once the file is known to exist.
 fn print_title(path: &Path, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "Dumping {}", path.display())
 }
@@ -113,7 +111,7 @@ fn open(path: &Path) -> Result<(File, u64), StorageError> {
     Ok((file, size))
 }
 
-/// The segment's `.log` beside another of its files.
+/// The path of the `.log` file in the same segment as `path`.
 fn log_beside(path: &Path, base: Offset) -> PathBuf {
     path.with_file_name(FileKind::Log.path(Path::new(""), base))
 }

@@ -19,15 +19,15 @@ use crate::{error::StorageError, log::Log, metric_names};
 
 /// A listener that is notified when a flush that began after its request has finished.
 pub trait FlushListener: Send + Sync {
-    /// `result` is the log's durable offset. Called on the thread that flushed, without any lock held: be short,
-    /// other logs wait. After a truncation the offset may be lower than what was appended.
+    /// Receives the log's durable offset, which after a truncation may be lower than what was appended. It runs on the
+    /// flushing thread with no lock held, and must be quick because other logs are waiting.
     fn flushed(&self, result: Result<Offset, FlushFailed>);
 }
 
 /// Why a flush made nothing durable.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum FlushFailed {
-    /// The log could not be flushed; [`StorageError::Failed`] is for good.
+    /// The log could not be flushed. [`StorageError::Failed`] is permanent.
     #[error(transparent)]
     Storage(#[from] Arc<StorageError>),
     /// The flusher was shut down.
@@ -56,7 +56,7 @@ struct State {
     shut_down: bool,
 }
 
-/// The address of a log that an `Arc` in the same map keeps in its place.
+/// A log's address. It is stable because the same map holds an `Arc` of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct LogKey(usize);
 

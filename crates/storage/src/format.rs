@@ -22,17 +22,19 @@ pub const EPOCH_CHECKPOINT_FILE: &str = "leader-epoch-checkpoint";
 pub const DELETED_SUFFIX: &str = ".deleted";
 /// Appended to the name of a file that is being written; a crash may leave it behind.
 pub const TEMP_SUFFIX: &str = ".tmp";
-/// In a partition's directory while the log directory's checkpoint of what is compacted must not be
-/// believed: one line, the offset up to which. Ottla's own.
+/// A file in a partition directory that invalidates the log directory's cleaner checkpoint. Its one line is the offset
+/// up to which the checkpoint must not be trusted. Specific to Ottla.
 pub const CLEANER_CHECKPOINT_VOID_FILE: &str = "cleaner-checkpoint-void";
-/// In a compacted log's directory: which markers and tombstones may be gone, and which are still to be removed.
+/// A file in a compacted log's directory. It records which markers and tombstones may have been removed, and which
+/// await removal.
 pub const REMOVAL_CHECKPOINT_FILE: &str = "removal-checkpoint";
-/// In a partition's directory: what the log says of itself, against checkpoints that may be older. Ottla's own.
+/// A file in a partition directory that overrides possibly stale directory checkpoints. Specific to Ottla.
 pub const OWN_CHECKPOINT_FILE: &str = "log-checkpoint";
-/// In a partition's directory after a sync has failed, until all is synced again: one line, the offset from which on
-/// nothing is known to be on the disk. Ottla's own.
+/// A file that stays in a partition directory from a failed sync until everything is synced again. Its one line is the
+/// first offset that is not known to be durable. Specific to Ottla.
 pub const SYNC_FAILURE_FILE: &str = "sync-failed";
-/// In a partition's directory while records are gone of which the controller has not heard. Ottla's own.
+/// A file that marks a partition directory as having lost records, until the controller knows of the loss. Specific to
+/// Ottla.
 pub const LOSS_FILE: &str = "records-lost";
 /// Appended to the names of a segment that compaction is writing; a crash may leave them behind.
 pub const CLEANED_SUFFIX: &str = ".cleaned";
@@ -82,7 +84,7 @@ impl FileKind {
         dir.join(format!("{:020}.{}", base.0, self.extension()))
     }
 
-    /// What a file's name says, `None` for a name of another kind.
+    /// Parses a file name into its base offset and kind. Returns `None` if it is not a segment file.
     pub fn parse(name: &str) -> Option<(Offset, Self)> {
         let (digits, extension) = name.split_once('.')?;
         if digits.len() != 20 || !digits.bytes().all(|b| b.is_ascii_digit()) {
@@ -158,7 +160,7 @@ impl TimeEntry {
 /// One entry of a transaction index: a transaction that was aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedEntry {
-    /// Whose transaction it was.
+    /// The transaction's producer.
     pub producer_id: ProducerId,
     /// Its first record.
     pub first_offset: Offset,

@@ -1,7 +1,8 @@
-//! The two sparse indexes of a segment: in memory while it is written, in files once it is sealed.
+//! A segment's sparse offset and time indexes. They are in memory while the segment is active, and in files once it is
+//! sealed.
 //!
-//! Indexes are hints. Whatever an index says, the reader checks against the batch that it finds, and
-//! an index that is missing or lies is rebuilt from the batches.
+//! Indexes are only hints. Readers verify each lookup against the batch they find, and a missing or incorrect index is
+//! rebuilt from the batches.
 
 use std::{io, path::Path};
 
@@ -38,8 +39,8 @@ impl SegmentIndexes {
         }
     }
 
-    /// Reads both index files. `None` when one is missing or cannot be right for a segment of `size`
-    /// bytes. The batches from [`Self::resume_position`] on are to be added again.
+    /// Reads both index files. Returns `None` if one is missing or is invalid for a segment of `size` bytes. The caller
+    /// must add the batches from [`Self::resume_position`] onwards again.
     pub(crate) fn load(
         base: Offset,
         interval: u32,
@@ -74,8 +75,8 @@ impl SegmentIndexes {
         }))
     }
 
-    /// Takes in the batch at `position`; a batch that the last entry already covers only counts towards
-    /// the next one.
+    /// Indexes the batch at `position`. A batch that the last entry already covers only counts towards the next
+    /// interval.
     pub(crate) fn add(&mut self, header: &BatchHeader, position: u64) {
         let last = header.last_offset();
         // A batch that compaction has emptied has no record with its timestamp.
@@ -100,12 +101,12 @@ impl SegmentIndexes {
         self.bytes_since_entry += header.size as u64;
     }
 
-    /// One entry for about this many bytes from now on.
+    /// Sets the approximate number of bytes between future entries.
     pub(crate) fn set_interval(&mut self, interval: u32) {
         self.interval = u64::from(interval);
     }
 
-    /// Completes the time index, so that its last entry tells the segment's largest timestamp.
+    /// Completes the time index, so that its last entry has the segment's largest timestamp.
     pub(crate) fn seal(&mut self) {
         self.push_newest();
     }
@@ -120,7 +121,7 @@ impl SegmentIndexes {
         }
     }
 
-    /// Forgets everything at and after `end`.
+    /// Removes the entries at and after `end`.
     pub(crate) fn cut(&mut self, end: Offset) {
         let kept = |relative: u32| at(self.base, relative) < end;
         let offsets = self.offsets.partition_point(|e| kept(e.relative));
@@ -134,7 +135,7 @@ impl SegmentIndexes {
         self.bytes_since_entry = 0;
     }
 
-    /// Where the batches begin that must be added again after [`Self::load`] or [`Self::cut`].
+    /// The position from which batches must be added again after [`Self::load`] or [`Self::cut`].
     pub(crate) fn resume_position(&self) -> u64 {
         self.offsets.last().map_or(0, |e| u64::from(e.position))
     }
@@ -149,9 +150,9 @@ impl SegmentIndexes {
             .map_or(0, |i| u64::from(self.offsets[i].position))
     }
 
-    /// Where a read of a segment of `size` bytes, from `position` up to `limit` at most, had better end so
-    /// that it fetches no half batch and nothing that ends at or after `upper`. An end that would leave
-    /// nothing to read is not proposed.
+    /// Chooses the end of a read from `position` to at most `limit`, in a segment of `size` bytes. It uses the index to
+    /// avoid reading a partial batch, or batches that end at or after `upper`. Returns `limit` if that would leave
+    /// nothing to read.
     pub(crate) fn read_end(&self, position: u64, limit: u64, size: u64, upper: Offset) -> u64 {
         // Every batch that ends before `upper` lies before any that does not.
         let reached = self
@@ -162,7 +163,7 @@ impl SegmentIndexes {
             .get(reached)
             .map_or(limit, |e| limit.min(u64::from(e.position)));
         let end = if useful < size {
-            // The last batch known to begin no later than that is cut off, or begins just there.
+            // End at the last indexed batch that starts at or before `useful`, because it would not be read completely.
             let begun = self.offsets.partition_point(|e| u64::from(e.position) <= useful);
             begun
                 .checked_sub(1)
@@ -198,13 +199,13 @@ impl SegmentIndexes {
         (self.offsets.len() + 1) * OffsetEntry::LEN > limit || (self.times.len() + 1) * TimeEntry::LEN > limit
     }
 
-    /// Replaces both index files. Their durability is the caller's matter.
+    /// Replaces both index files. The caller is responsible for syncing them.
     pub(crate) fn write(&self, offset_index: &Path, time_index: &Path) -> Result<(), StorageError> {
         disk::replace(offset_index, &self.offset_bytes())?;
         disk::replace(time_index, &self.time_bytes())
     }
 
-    /// Replaces both index files durably: half of one would pass for all of it.
+    /// Replaces both index files durably, because a truncated index would look complete.
     pub(crate) fn write_durably(&self, offset_index: &Path, time_index: &Path) -> Result<(), StorageError> {
         disk::replace_durably(offset_index, &self.offset_bytes())?;
         disk::replace_durably(time_index, &self.time_bytes())

@@ -28,7 +28,7 @@ pub struct MetaProperties {
     pub cluster_id: Option<ClusterId>,
     /// The node that formatted the directory.
     pub node_id: BrokerId,
-    /// The directory's own identity: one that was wiped and formatted again has another.
+    /// The directory's id. It changes if the directory is wiped and formatted again.
     pub directory_id: DirectoryId,
 }
 
@@ -40,7 +40,7 @@ pub enum MetaPropertiesError {
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
@@ -49,7 +49,7 @@ pub enum MetaPropertiesError {
     Version {
         /// The file.
         path: PathBuf,
-        /// What it says.
+        /// The version in the file.
         version: String,
     },
     /// A line is no `key=value`, or a required key is missing or has no valid value.
@@ -68,9 +68,9 @@ pub enum MetaPropertiesError {
     OtherNode {
         /// The directory.
         dir: PathBuf,
-        /// Whose it is.
+        /// The node id in the file.
         found: BrokerId,
-        /// Who we are.
+        /// This node's id.
         expected: BrokerId,
     },
     /// The directory belongs to another cluster.
@@ -81,9 +81,9 @@ pub enum MetaPropertiesError {
     OtherCluster {
         /// The directory.
         dir: PathBuf,
-        /// Whose it is.
+        /// The cluster id in the file.
         found: ClusterId,
-        /// Which cluster we are of.
+        /// This node's cluster id.
         expected: ClusterId,
     },
 }
@@ -157,7 +157,7 @@ impl MetaProperties {
             .map_err(|source| MetaPropertiesError::Io { path, source })
     }
 
-    /// Refuses the directory of another node, or of another cluster where both are known.
+    /// Rejects a directory that belongs to another node, or to another cluster if both cluster ids are known.
     pub fn verify(
         &self,
         dir: &Path,

@@ -1,7 +1,7 @@
-//! `partition.metadata`: the id of the topic that a partition's directory belongs to (KIP-516).
+//! `partition.metadata`: the id of the topic that a partition directory belongs to (KIP-516).
 //!
-//! The directory's name tells the topic's name, which another topic may have had before; this file
-//! tells which one it is. Kafka's format: `version: 0` and `topic_id: <22 characters>`.
+//! The directory name has only the topic name, which a deleted topic may also have had. The format is Kafka's:
+//! `version: 0` and `topic_id: <22 characters>`.
 
 use std::{
     io::{self, IoSlice},
@@ -27,11 +27,11 @@ pub enum PartitionMetadataError {
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
-    /// Not the two lines that belong there.
+    /// The file does not have the two expected lines.
     #[error("{} is malformed", path.display())]
     Malformed {
         /// The file.
@@ -44,7 +44,7 @@ pub fn store(dir: &Path, topic_id: TopicId) -> io::Result<()> {
     write_atomically(&dir.join(FILE_NAME), text(topic_id).as_bytes())
 }
 
-/// Writes it into a directory that nobody believes before it is synced.
+/// Writes the topic id without syncing it, for a directory that is not trusted until it has been synced.
 pub(crate) fn store_unsynced(dir: &Path, topic_id: TopicId) -> Result<(), StorageError> {
     let path = dir.join(FILE_NAME);
     let text = text(topic_id);

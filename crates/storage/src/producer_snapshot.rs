@@ -32,16 +32,16 @@ const ENTRY_LEN: usize = 46;
 /// The extension of snapshot files, without the dot.
 pub(crate) const EXTENSION: &str = "snapshot";
 
-/// What is wrong with the bytes of a producer snapshot. The remedy is always the same: an older
-/// snapshot, or none, and a longer replay of the log.
+/// Why a producer snapshot is invalid. Recovery falls back to an older snapshot, or to none, and replays more of the
+/// log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// Too few bytes, or not as many as the entries take.
+    /// The file's length does not match its header and entry count.
     #[error("producer snapshot has {actual} bytes, {expected} are expected")]
     Length {
-        /// Bytes that the count asks for (or the header alone).
+        /// The expected length, or the header's length if the header is incomplete.
         expected: usize,
-        /// Bytes that are there.
+        /// The actual length.
         actual: usize,
     },
     /// A version that this build does not know.
@@ -50,9 +50,9 @@ pub enum SnapshotError {
     /// The checksum does not match.
     #[error("producer snapshot CRC is {actual:#010x}, its header says {stored:#010x}")]
     Crc {
-        /// What the header says.
+        /// The checksum in the header.
         stored: u32,
-        /// What the bytes give.
+        /// The computed checksum.
         actual: u32,
     },
     /// An entry has a field that no writer produces.
@@ -63,7 +63,7 @@ pub enum SnapshotError {
 /// One line of a snapshot file: one batch of one producer, or a producer without batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotEntry {
-    /// Whose entry it is.
+    /// The producer id.
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub epoch: ProducerEpoch,
@@ -122,7 +122,7 @@ impl SnapshotEntry {
         out.extend_from_slice(&self.transaction_start.map_or(-1, Offset::get).to_be_bytes());
     }
 
-    /// The batch that the entry tells of, if it tells of one.
+    /// The batch that this entry describes, if any.
     pub fn batch(&self) -> Option<ProducerBatch> {
         (self.last_offset >= 0).then_some(ProducerBatch {
             last_sequence: self.last_sequence,
@@ -270,9 +270,9 @@ pub fn list_snapshots(dir: &Path) -> io::Result<Vec<Offset>> {
     Ok(offsets)
 }
 
-/// Loads the newest readable snapshot that lies at or below `upper` and at or above `lower` (the log
-/// start: what a snapshot below it misses cannot be replayed). A damaged one is removed, and the one
-/// before it tried. `None`: replay from the log start with an empty state.
+/// Loads the newest valid snapshot from `lower` to `upper`, inclusive. `lower` is the log start offset: the batches
+/// after an older snapshot can no longer be replayed. Damaged snapshots are deleted and skipped. If the result is
+/// `None`, the caller replays from the log start with an empty state.
 pub fn load_latest_snapshot(
     dir: &Path,
     lower: Offset,
@@ -294,7 +294,7 @@ pub fn load_latest_snapshot(
     Ok(None)
 }
 
-/// Removes the snapshots above `offset`: after a truncation they tell of batches that are gone.
+/// Removes the snapshots above `offset`. After a truncation, they describe batches that no longer exist.
 pub fn remove_snapshots_above(dir: &Path, offset: Offset) -> Result<(), StorageError> {
     remove_snapshots(dir, |snapshot| snapshot > offset)
 }

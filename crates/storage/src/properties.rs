@@ -1,8 +1,8 @@
-//! `key=value` lines, for the small identity files of a log directory.
+//! `key=value` files, used for the small identity files of a log directory.
 //!
-//! Values are ids and numbers, so Java's escapes and continuation lines have no place here; a line
-//! that is neither a comment nor `key=value` makes the file malformed. A *checked* one begins with its version and
-//! ends with its checksum.
+//! Values are ids and numbers, so Java's escapes and continuation lines are not supported. A line that is neither a
+//! comment nor `key=value` makes the file malformed. A *checked* file begins with its version and ends with its
+//! checksum.
 
 use std::{collections::BTreeMap, io, path::Path};
 
@@ -43,7 +43,7 @@ pub(crate) fn store_checked(path: &Path, pairs: &[(&str, String)]) -> io::Result
     write_atomically(path, body.as_bytes())
 }
 
-/// The pairs of a checked text; `None` where it is not whole, or of a version that is not known.
+/// Parses a checked file. Returns `None` if it is damaged or has an unknown version.
 pub(crate) fn parse_checked(bytes: &[u8]) -> Option<BTreeMap<&str, &str>> {
     let text = str::from_utf8(bytes).ok()?;
     let (body, sum) = text.split_at(text.rfind("crc32c=")?);

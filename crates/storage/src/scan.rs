@@ -1,22 +1,22 @@
-//! Walks the batches of a segment file in order, headers only or whole with their checksums.
+//! Sequential scans of a segment file, which read either headers only or whole batches with checksum verification.
 
 use std::{fs::File, io, os::unix::fs::FileExt};
 
 use protocol::batch::{BatchError, BatchHeader, EndMarker, HEADER_LEN, verify_crc};
 
-/// Bytes read at once: large enough for the disk, small enough for a thousand recoveries.
+/// The read size: large enough for efficient disk I/O, and small enough for a thousand recoveries.
 const CHUNK: u64 = 256 * 1024;
-/// Bytes of a control batch that are looked at, at most: a marker has 78.
+/// The maximum number of bytes read from a control batch. A transaction marker has 78.
 const MARKER_MAX: usize = 256;
-/// A batch that takes longer to read than a system call does.
+/// The batch size from which reading the batch costs more than an extra system call.
 const WORTH_SKIPPING: usize = 8 << 10;
 
-/// Why a walk ended before the end of the file.
+/// Why a scan stopped before the end of the file.
 #[derive(Debug)]
 pub(crate) enum ScanError {
     /// The file could not be read.
     Io(io::Error),
-    /// What lies at [`Scanner::position`] is no batch.
+    /// The bytes at [`Scanner::position`] are not a valid batch.
     Damage(BatchError),
 }
 
@@ -29,7 +29,7 @@ pub(crate) struct ScannedBatch<'a> {
     pub(crate) bytes: &'a [u8],
 }
 
-/// A walk over the bytes from a position to an end.
+/// A cursor over the batches in a byte range of a segment file.
 #[derive(Debug)]
 pub(crate) struct Scanner<'a> {
     file: &'a File,
@@ -38,9 +38,9 @@ pub(crate) struct Scanner<'a> {
     chunk: u64,
     buffer: Vec<u8>,
     buffer_at: u64,
-    /// Bytes of the buffer that were read; it never shrinks, since growing writes zeroes.
+    /// The number of valid bytes in the buffer. The buffer never shrinks, because growing it again would zero it.
     filled: usize,
-    /// A large batch was passed over, and the next one may be: nothing is read ahead.
+    /// Disables read-ahead after a large batch was skipped, because the next one may be skipped too.
     is_skipping: bool,
 }
 
@@ -59,7 +59,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Reads so many bytes at once, or as many as the next batch has.
+    /// Sets the read size. A larger batch is still read whole.
     pub(crate) fn reading(mut self, bytes: u64) -> Self {
         self.chunk = bytes;
         self
@@ -92,7 +92,7 @@ impl<'a> Scanner<'a> {
         Ok(Some((header, position)))
     }
 
-    /// What the batch of `header` at `position` says of a transaction's end, if it does.
+    /// Reads the transaction marker in the batch at `position`, if it has one.
     pub(crate) fn marker(&self, header: &BatchHeader, position: u64) -> Result<Option<EndMarker>, ScanError> {
         if !header.is_control() || header.producer_id.is_none() {
             return Ok(None);
@@ -124,7 +124,7 @@ impl<'a> Scanner<'a> {
         }))
     }
 
-    /// As [`Scanner::next_batch`]; but of a batch that `is_unwanted` by its header only that is returned, unverified.
+    /// Like [`Scanner::next_batch`], but returns only the unverified header of a batch for which `is_unwanted` is true.
     pub(crate) fn next_batch_unless(
         &mut self,
         is_unwanted: impl Fn(&BatchHeader) -> bool,
@@ -160,12 +160,12 @@ impl<'a> Scanner<'a> {
         Ok(Some(header))
     }
 
-    /// `len` bytes from the position on; they lie before the end.
+    /// Returns `len` bytes from the current position. The caller ensures that they are within the range.
     fn bytes(&mut self, len: usize) -> Result<&[u8], ScanError> {
         let skip = self.position - self.buffer_at;
         if skip + len as u64 > self.filled as u64 {
             let ahead = if self.is_skipping { 0 } else { self.chunk };
-            // With the next header, which tells how much to read then.
+            // Include the next header, which gives the size of the next read.
             let wanted = ahead.max((len + HEADER_LEN) as u64).min(self.end - self.position) as usize;
             self.buffer.resize(wanted.max(self.buffer.len()), 0);
             (self.buffer_at, self.filled) = (self.position, 0);

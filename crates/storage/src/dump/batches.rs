@@ -1,4 +1,4 @@
-//! `.log`: a line for each batch, and one for each record where that is wanted.
+//! Dumps a `.log` file: one line per batch, and optionally one per record.
 
 use std::{fs::File, io::Write, os::unix::fs::FileExt, path::Path};
 
@@ -25,7 +25,7 @@ pub(super) fn dump(
     let end = options.max_bytes.map_or(size, |limit| limit.min(size));
     let mut summary = DumpSummary::default();
     writeln!(out, "Log starting offset: {base}")?;
-    // Walked over the whole file, so that a limit cuts between batches and not a batch.
+    // Scan to the end of the file, so that the byte limit never splits a batch.
     let mut scanner = Scanner::new(&file, 0, size);
     while scanner.position() < end {
         match scanner.next_header() {
@@ -199,8 +199,8 @@ fn text(bytes: &[u8]) -> String {
         .collect()
 }
 
-/// The meaning of a control record: key = version i16, type i16; a transaction's end has its
-/// coordinator's epoch behind the version of its value.
+/// Describes a control record. The key is an i16 version and an i16 type. In a transaction marker, the value is a
+/// version followed by the coordinator epoch.
 fn control_text(key: Option<&[u8]>, value: Option<&[u8]>) -> String {
     let kind = key.and_then(|key| key.get(2..4));
     let coordinator = value.and_then(|value| value.get(2..6));

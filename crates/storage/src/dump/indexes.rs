@@ -1,4 +1,5 @@
-//! `.index` and `.timeindex`: their entries, each compared with the log it points into. `.txnindex`: its entries.
+//! Dumps index files. The entries of `.index` and `.timeindex` are verified against the log; those of `.txnindex` are
+//! not.
 
 use std::{collections::BTreeMap, fs, io::Write, path::Path};
 
@@ -11,7 +12,7 @@ use crate::{
     scan::{ScanError, Scanner},
 };
 
-/// What the log beside an index holds: by last offset, each batch's position and max timestamp.
+/// The position and max timestamp of each batch in a segment, by last offset.
 struct Batches(BTreeMap<i64, (u64, i64)>);
 
 impl Batches {
@@ -60,7 +61,7 @@ pub(super) fn dump_offsets(
         Some((format!("offset: {offset} position: {}", entry.position), fits))
     })?;
     if bytes.is_empty() {
-        // Kafka's tool says so of offset indexes alone.
+        // Kafka's tool prints this only for offset indexes.
         writeln!(out, "{} is empty.", path.display())?;
     }
     Ok(summary)
@@ -82,7 +83,7 @@ pub(super) fn dump_times(
     })
 }
 
-/// Aborted transactions. One counts as fitting where it could have been written: it ends behind its beginning.
+/// Dumps aborted transactions. An entry is valid if its last offset is above its first.
 pub(super) fn dump_aborted(
     path: &Path,
     options: &DumpOptions,
@@ -109,7 +110,7 @@ fn read(path: &Path) -> Result<Vec<u8>, StorageError> {
     fs::read(path).map_err(StorageError::io("read", path))
 }
 
-/// Prints entries of `len` bytes; `describe` gives each one's line and whether it fits the log.
+/// Prints entries of `len` bytes. `describe` returns an entry's line and whether the entry is valid.
 fn dump(
     path: &Path,
     bytes: &[u8],
