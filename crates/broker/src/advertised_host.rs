@@ -5,7 +5,7 @@ use tracing::{info, warn};
 
 use crate::config::BrokerConfig;
 
-/// Whether clients are sent to their own machine, and nobody asked for that.
+/// Whether the listener advertises localhost only because no host was configured.
 pub(crate) fn falls_back_to_localhost(endpoint: &Endpoint, without_host: &[String]) -> bool {
     without_host.contains(&endpoint.listener) && endpoint.host.split('.').next() == Some("localhost")
 }

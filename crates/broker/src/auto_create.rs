@@ -9,11 +9,11 @@ use tokio::time::Instant;
 
 use crate::context::BrokerContext;
 
-/// How long an answer waits for a topic that it causes to be created.
+/// How long a request waits for a topic that it creates automatically.
 const WAIT: Duration = Duration::from_secs(2);
 
-/// Creates those of the topics that have a valid name and are not there. Returns what went wrong, by
-/// name; what else was created is in this broker's image.
+/// Creates the topics that have valid names and do not exist. Returns errors by topic name. Topics that were created
+/// are in this broker's image.
 pub(crate) async fn create_missing<'a>(
     broker: &BrokerContext,
     names: impl Iterator<Item = &'a str>,
@@ -28,7 +28,7 @@ pub(crate) async fn create_missing<'a>(
             ..NewTopic::default()
         })
         .collect();
-    // Coordinators know how their topics must look.
+    // The coordinators create their own topics, with the right settings.
     let (internal, missing): (Vec<_>, Vec<_>) = missing
         .into_iter()
         .partition(|topic| [CONSUMER_OFFSETS, TRANSACTION_STATE].contains(&topic.name.as_str()));
@@ -58,7 +58,7 @@ pub(crate) async fn create_missing<'a>(
         .await
     {
         Ok(reply) => reply,
-        // The client asks again; by then the topic may be there.
+        // The client retries, and by then the topic may exist.
         Err(error) => {
             tracing::debug!(%error, "automatic topic creation failed");
             return wanted

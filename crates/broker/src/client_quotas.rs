@@ -22,11 +22,11 @@ pub struct ClientQuotas {
 pub(crate) struct Used {
     pub(crate) api: ApiKey,
     pub(crate) request_bytes: usize,
-    /// `None`: there is no answer (acks=0).
+    /// The response size, or `None` if there is no response (acks=0).
     pub(crate) answer_bytes: Option<usize>,
     /// For how long it kept threads busy.
     pub(crate) busy: Duration,
-    /// What [`ClientQuotas::change_debt`] said when it came.
+    /// The result of [`ClientQuotas::change_debt`] when the request arrived.
     pub(crate) change_debt: Duration,
 }
 
@@ -38,7 +38,7 @@ impl ClientQuotas {
         }
     }
 
-    /// Whether anybody has any. Nothing needs to be counted where not.
+    /// Whether any quota is set. If not, usage need not be tracked.
     pub(crate) fn are_set(&self) -> bool {
         !self.images.current().client_quotas.is_empty()
     }
@@ -51,7 +51,7 @@ impl ClientQuotas {
         quota::limit(&image.client_quotas, key, principal.name(), &caller.client_id)
     }
 
-    /// Notes what a request has used: whether its answer is given now, and how long the client waits afterwards.
+    /// Records a request's usage. Returns whether the response may be sent now, and the throttle time.
     pub(crate) fn settle(&self, caller: &Caller, used: Used) -> Given {
         let now = Instant::now();
         let mut waits = vec![self.charge_time(caller, used, now)];
@@ -66,7 +66,8 @@ impl ClientQuotas {
                     given = usage.charge_or_hold(QuotaKey::ConsumerByteRate, &limit, bytes as f64, now);
                 }
             }
-            // Clients that are refused for their haste wait when they are refused, not when they make the debt.
+            // A client whose excess mutations are rejected is throttled on rejection, not on the request that incurs
+            // the debt.
             _ if caller.hasty == QuotaViolationPolicy::Delayed || !used.change_debt.is_zero() => {
                 waits.push(self.change_debt(caller, used.api));
             }
@@ -75,7 +76,7 @@ impl ClientQuotas {
         waits.into_iter().fold(given, Given::at_least)
     }
 
-    /// Notes bytes that count for a rate, and says how long the caller has to wait.
+    /// Charges bytes to a rate quota and returns the throttle time.
     pub(crate) fn charge_bytes(&self, key: QuotaKey, caller: &Caller, bytes: usize) -> Duration {
         self.limit(key, caller).map_or(Duration::ZERO, |limit| {
             let mut usage = self.usage.lock();
@@ -83,7 +84,7 @@ impl ClientQuotas {
         })
     }
 
-    /// Without an answer bytes alone count, as in Kafka.
+    /// Charges request time. As in Kafka, a request without a response is charged only for its bytes.
     fn charge_time(&self, caller: &Caller, used: Used, now: Instant) -> Duration {
         let exempt = used.answer_bytes.is_none() || used.api == ApiKey::WriteTxnMarkers;
         match self.limit(QuotaKey::RequestPercentage, caller) {
@@ -96,7 +97,7 @@ impl ClientQuotas {
         }
     }
 
-    /// The most that a fetch may bring: a larger answer would be held back.
+    /// The largest fetch response that the caller's remaining quota allows.
     pub(crate) fn most_fetched(&self, caller: &Caller) -> usize {
         let key = QuotaKey::ConsumerByteRate;
         self.limit(key, caller).map_or(usize::MAX, |limit| {
@@ -105,7 +106,7 @@ impl ClientQuotas {
         })
     }
 
-    /// How long the caller has to wait before it may make or delete partitions again, where this is what it wants.
+    /// The time until the caller may create or delete partitions again. It is zero if `wants` is not such a request.
     pub(crate) fn change_debt(&self, caller: &Caller, wants: ApiKey) -> Duration {
         let counts = [
             ApiKey::CreateTopics,
@@ -121,7 +122,7 @@ impl ClientQuotas {
         self.usage.lock().changes(&limit, now).debt(limit.rate, now)
     }
 
-    /// Notes partitions that were made or deleted for the caller.
+    /// Charges created or deleted partitions to the caller's mutation quota.
     pub(crate) fn charge_changes(&self, caller: &Caller, partitions: usize) {
         if let Some(limit) = self.limit(QuotaKey::ControllerMutationRate, caller) {
             let now = Instant::now();

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::controller_client::{ControllerClient, ControllerError};
 
-/// How long one request may take. What has no answer by then is asked again.
+/// The request timeout. The request is then retried.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The channel over `AssignDirectories` of the active controller.
@@ -47,7 +47,7 @@ impl DirectoryChannel for ControllerDirectoryChannel {
         let (epoch, controller) = (*self.broker_epoch.borrow(), self.controller.clone());
         let broker_id = self.broker_id.get();
         async move {
-            // Not registered: the next registration gives another epoch.
+            // The broker is not registered. A retry will use the epoch of its next registration.
             let epoch = epoch.ok_or(AssignError::Unknown)?;
             let request = AssignDirectoriesRequest {
                 broker_id,
@@ -68,7 +68,7 @@ impl DirectoryChannel for ControllerDirectoryChannel {
     }
 }
 
-/// What became of a request with one assignment.
+/// Extracts the result of a request with one assignment.
 fn verdict(reply: Result<AssignDirectoriesReply, ControllerError>) -> Result<(), AssignError> {
     let code = match reply {
         Ok(reply) => {
@@ -78,7 +78,7 @@ fn verdict(reply: Result<AssignDirectoriesReply, ControllerError>) -> Result<(),
                 .and_then(ErrorCode::from_code)
                 .unwrap_or(ErrorCode::UnknownServerError)
         }
-        // The broker registers anew: its next epoch may be asked with.
+        // The broker will register again, so the request can be retried with the new epoch.
         Err(ControllerError::Refused {
             code: ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered,
             ..

@@ -13,7 +13,7 @@ use crate::context::BrokerContext;
 use crate::metric_names;
 use crate::service::EveryTransaction;
 
-/// Between two looks. Coordinators are asked only about what is older than any transaction may become.
+/// The interval between checks. Coordinators are queried only about transactions older than the maximum timeout.
 const INTERVAL: Duration = Duration::from_secs(30);
 
 /// Measures until `stop`.
@@ -44,7 +44,7 @@ pub(crate) async fn watch(broker: Arc<BrokerContext>, stop: CancellationToken) {
     }
 }
 
-/// Says each once; returns those that were said and are still there.
+/// Logs each hanging transaction once. Returns the current set, to pass as `told` next time.
 fn tell(hanging: &[HangingTransaction], told: &BTreeSet<Place>) -> BTreeSet<Place> {
     for transaction in hanging.iter().filter(|open| !told.contains(&place(open))) {
         let HangingTransaction {

@@ -21,10 +21,10 @@ pub struct NodeIdentity {
 /// Why a peer's handshake was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HandshakeError {
-    /// The greeting does not fit.
+    /// The handshake is incompatible with this node.
     #[error(transparent)]
     Mismatch(#[from] HelloMismatch),
-    /// The greeting is another node's.
+    /// The handshake's node id differs from that in the peer's certificate.
     #[error(transparent)]
     NodeIdMismatch(#[from] NodeIdMismatch),
 }
@@ -39,7 +39,7 @@ impl From<HandshakeError> for Status {
 }
 
 impl NodeIdentity {
-    /// The identity of this run. A broker that has never met its quorum has no cluster yet.
+    /// Creates this process's identity. A broker that has never reached its quorum has no cluster id yet.
     pub fn new(
         node_id: BrokerId,
         directory_id: DirectoryId,
@@ -61,17 +61,17 @@ impl NodeIdentity {
         Self { dialer, ..self }
     }
 
-    /// The way to other nodes.
+    /// The dialer for connections to other nodes.
     pub fn dialer(&self) -> &Dialer {
         &self.dialer
     }
 
-    /// The node.
+    /// The node id.
     pub fn node_id(&self) -> BrokerId {
         self.node_id
     }
 
-    /// The run.
+    /// The incarnation id of this process.
     pub fn incarnation(&self) -> IncarnationId {
         self.incarnation
     }
@@ -81,18 +81,18 @@ impl NodeIdentity {
         self.cluster_id.get()
     }
 
-    /// Takes on the quorum's cluster id. False where this node belongs to another cluster.
+    /// Adopts the quorum's cluster id. Returns `false` if this node belongs to another cluster.
     pub fn join_cluster(&self, cluster_id: ClusterId) -> bool {
         *self.cluster_id.get_or_init(|| cluster_id.clone()) == cluster_id
     }
 
-    /// The greeting for a peer; `expected` is whom this node believes to reach.
+    /// Builds the handshake for a peer. `expected` is the node id that the peer should have.
     pub fn hello(&self, expected: Option<BrokerId>) -> InternalHello {
         self.local().hello(expected)
     }
 
-    /// Checks a peer's greeting. A peer, or a node, that does not know its cluster yet fits any.
-    /// Where the peer has shown a node's certificate, the greeting must be that node's.
+    /// Validates a peer's handshake. An unknown cluster id, on either side, matches any cluster. If the peer presented
+    /// a node certificate, the handshake must name that node.
     pub fn check(&self, hello: &InternalHello) -> Result<(), HandshakeError> {
         check_caller(BrokerId(hello.node_id))?;
         Ok(self.local().check(hello)?)

@@ -20,7 +20,7 @@ pub struct NodeService {
 }
 
 impl NodeService {
-    /// Answers with `identity`, and with what `locator` last learned.
+    /// Creates a server that reports `identity` and the active controller that `locator` last saw.
     pub fn server(
         identity: Arc<NodeIdentity>,
         locator: ControllerLocator,
@@ -36,7 +36,7 @@ impl NodeService {
 
 #[tonic::async_trait]
 impl Node for NodeService {
-    /// The controller's crash probe: an answer says that this incarnation lives.
+    /// Handles the controller's probe. A response proves that this incarnation is alive.
     async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         if let Some(hello) = &request.get_ref().hello {
             self.identity.check(hello)?;

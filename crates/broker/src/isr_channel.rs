@@ -21,7 +21,7 @@ use tracing::debug;
 
 use crate::controller_client::{ControllerClient, ControllerError};
 
-/// How long one request may take. What has no answer by then is proposed again, unchanged.
+/// The request timeout. The proposals are then retried unchanged.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Partitions in one request, which keeps it well below a message's size.
 const PARTITIONS_MAX: usize = 4096;
@@ -37,8 +37,7 @@ struct Proposal {
 /// The channel over `AlterPartitions` of the active controller.
 #[derive(Debug)]
 pub struct ControllerIsrChannel {
-    // A partition has at most one proposal under way: the queue is no longer than the broker's
-    // partitions are many.
+    // The queue is bounded by the number of partitions, because each has at most one proposal in flight.
     proposals: mpsc::UnboundedSender<Proposal>,
 }
 
@@ -63,7 +62,7 @@ impl ControllerIsrChannel {
 impl IsrChannel for ControllerIsrChannel {
     fn propose(&self, partition: TopicPartition, change: AlterIsr) -> BoxFuture<'static, Outcome> {
         let (answer, outcome) = oneshot::channel();
-        // A task that has ended answers by dropping the sender.
+        // If the task has ended, the dropped sender reports an unknown outcome.
         let _ = self.proposals.send(Proposal {
             partition,
             change,
@@ -113,13 +112,13 @@ impl Sender {
         let mut outcomes = outcomes;
         for proposal in proposals {
             let outcome = outcomes.take(proposal.partition);
-            // A partition that left meanwhile does not ask any more.
+            // The receiver is gone if the partition was removed meanwhile.
             let _ = proposal.answer.send(outcome);
         }
     }
 }
 
-/// What became of each proposal of a request.
+/// The outcomes of one request's proposals.
 enum Outcomes {
     All(IsrError),
     Each(HashMap<TopicPartition, Outcome>),

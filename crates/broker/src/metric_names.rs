@@ -3,9 +3,9 @@
 
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 
-/// Requests answered, by `request`: Kafka's, and those of the gRPC service for records.
+/// Completed Kafka requests and gRPC Records requests, by `request`.
 pub const REQUESTS: &str = "ottla_requests_total";
-/// From a Kafka request's frame to its answer, by `request`; long polls included.
+/// The time from a Kafka request to its response, by `request`, including long polls.
 pub const REQUEST_SECONDS: &str = "ottla_request_seconds";
 /// Partitions of Kafka's Produce and Fetch requests that failed, by `request` and `error`.
 pub const REQUEST_ERRORS: &str = "ottla_request_errors_total";
@@ -25,14 +25,14 @@ pub const BYTES_IN_BY_TOPIC: &str = "ottla_topic_bytes_in_total";
 pub const BYTES_OUT_BY_TOPIC: &str = "ottla_topic_bytes_out_total";
 /// [`RECORDS_IN`] by `topic`, as above.
 pub const RECORDS_IN_BY_TOPIC: &str = "ottla_topic_messages_in_total";
-/// Logins at SASL listeners, by `outcome`: `succeeded`, `failed`, or `abandoned` by the client. Of HTTP and gRPC, whose
-/// requests each bring their login along, only those that failed.
+/// Logins at SASL listeners, by `outcome`: `succeeded`, `failed`, or `abandoned` by the client. HTTP and gRPC
+/// authenticate every request, so only their failures are counted.
 pub const LOGINS: &str = "ottla_logins_total";
 /// Kafka connections open on the client ports.
 pub const CONNECTIONS: &str = "ottla_connections";
-/// Bytes that large requests and answers of clients take, of `ottla.client.memory.bytes`.
+/// The bytes of `ottla.client.memory.bytes` that large requests and responses occupy.
 pub const CLIENT_MEMORY: &str = "ottla_client_memory_bytes";
-/// For how many seconds a `listener`'s certificate is still good; below 0 where it has expired.
+/// Seconds until a `listener`'s certificate expires; negative once it has expired.
 pub const CERTIFICATE_EXPIRY: &str = "ottla_certificate_expiry_seconds";
 /// Connections from other nodes without TLS.
 pub const PLAIN_NODE_CONNECTIONS: &str = "ottla_internal_plain_connections";
@@ -40,10 +40,10 @@ pub const PLAIN_NODE_CONNECTIONS: &str = "ottla_internal_plain_connections";
 pub const BROKER_READY: &str = "ottla_broker_ready";
 /// Offset of the metadata log that this broker has applied.
 pub const METADATA_APPLIED_OFFSET: &str = "ottla_metadata_applied_offset";
-/// Bytes of each directory that lies aside, by `path`, `topic`, `partition` and `reason`. These series come and go,
-/// so no recorder has them.
+/// The size of each stray replica, by `path`, `topic`, `partition` and `reason`. These series are transient, so they
+/// bypass the recorder.
 pub const ASIDE_BYTES: &str = "ottla_aside_bytes";
-/// What it means, for its `# HELP` line.
+/// The metric's `# HELP` text.
 pub const ASIDE_BYTES_HELP: &str =
     "Bytes of a replica that lies aside; ottla brokers describe says why, and how it is removed";
 /// Whether this response omits the series that name topics and groups, because the caller may not describe the cluster: 1 or 0.
@@ -59,11 +59,11 @@ pub const GROUP_MEMBERS: &str = "ottla_group_members";
 /// Records between a group's committed offset and its partition's end, by `group`, `topic` and `partition`.
 /// These series come and go with groups and their offsets, so no recorder has them.
 pub const GROUP_LAG: &str = "ottla_group_lag";
-/// What it means, for its `# HELP` line.
+/// The metric's `# HELP` text.
 pub const GROUP_LAG_HELP: &str = "Records between a group's committed offset and its partition's end";
 /// How long ago the first record was written that a group has not committed, as above.
 pub const GROUP_LAG_SECONDS: &str = "ottla_group_lag_seconds";
-/// What it means, for its `# HELP` line.
+/// The metric's `# HELP` text.
 pub const GROUP_LAG_SECONDS_HELP: &str =
     "How long ago the first record was written that a group has not committed";
 /// For how long the oldest transaction has been open in a partition that this broker leads; 0 where none is.

@@ -20,12 +20,12 @@ use crate::controller_client::ControllerClient;
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The next block is asked for when fewer than this many ids are left.
 const PREFETCH_BELOW: i64 = 100;
-/// Callers that may wait for an id at a time; more are told to try again.
+/// The maximum number of waiting callers. Further callers get a retriable error.
 const MAX_WAITING: usize = 1024;
 
 type Answer = oneshot::Sender<Result<ProducerId, ErrorCode>>;
 
-/// Hands out producer ids. A clone is a handle to the same blocks.
+/// Allocates producer ids. Clones share the blocks.
 #[derive(Clone, Debug)]
 pub struct ProducerIds {
     requests: mpsc::Sender<Answer>,
@@ -48,8 +48,8 @@ impl ProducerIds {
         Self { requests }
     }
 
-    /// A producer id that nobody else has been given. `COORDINATOR_LOAD_IN_PROGRESS`, which every client
-    /// retries, where the controller gave no block.
+    /// Returns a unique producer id. If no block is available, fails with `COORDINATOR_LOAD_IN_PROGRESS`, which every
+    /// client retries.
     pub async fn next(&self) -> Result<ProducerId, ErrorCode> {
         let (answer, id) = oneshot::channel();
         self.requests
@@ -130,7 +130,7 @@ async fn serve(blocks: Arc<Blocks>, mut requests: mpsc::Receiver<Answer>) {
     }
 }
 
-/// Answers everybody who waits now: the controller is not asked once for each of them in vain.
+/// Fails all waiting callers, so that the failed controller request is not repeated for each of them.
 fn refuse(first: Answer, requests: &mut mpsc::Receiver<Answer>, code: ErrorCode) {
     let mut next = Some(first);
     while let Some(answer) = next {

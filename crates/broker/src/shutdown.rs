@@ -9,10 +9,10 @@ use tonic::Status;
 
 use crate::peers::Peers;
 
-/// How long a broker may take to say that it ends. One with both roles asks the active controller first.
+/// The timeout for a broker to acknowledge a shutdown request. A node with both roles asks the active controller first.
 const GOODBYE: Duration = Duration::from_secs(10);
 
-/// Ends this broker, or asks another one to end.
+/// Shuts down this broker, or asks another one to shut down.
 #[derive(Clone, Debug)]
 pub struct NodeShutdown {
     me: BrokerId,

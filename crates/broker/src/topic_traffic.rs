@@ -11,7 +11,7 @@ use replication::{ReplicaManager, TrafficCounts};
 use crate::http::Collector;
 use crate::metric_names::{BYTES_IN_BY_TOPIC, BYTES_OUT_BY_TOPIC, RECORDS_IN_BY_TOPIC};
 
-/// How many topics have series of their own: the first that have traffic.
+/// The maximum number of topics with their own series. The first topics to have traffic get them.
 const TOPICS_MAX: usize = 1000;
 /// The label of all the others together; no topic can have this name.
 const OTHER: &str = "(other)";

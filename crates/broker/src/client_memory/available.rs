@@ -1,15 +1,15 @@
-//! How much memory the process may use: what the machine has, or less where its control group says so.
+//! Determines the memory available to the process: the machine's memory, or the cgroup limit if that is lower.
 
 use std::fs;
 use std::path::Path;
 
-/// Where the machine's memory cannot be read.
+/// The assumed memory size if the machine's cannot be read.
 const UNKNOWN: u64 = 2 << 30;
 
-/// More than this buys clients little: what is read for those that take nothing costs the others time.
+/// The cap on the default budget. More gains little, because reading for stalled clients slows down the others.
 const ENOUGH: u64 = 512 << 20;
 
-/// What clients may take where nobody says: a quarter of the memory that this process may use, or [`ENOUGH`]. In bytes.
+/// The default budget in bytes: a quarter of the available memory, but at most [`ENOUGH`].
 pub(crate) fn usual() -> usize {
     (usable() / 4).min(ENOUGH) as usize
 }
@@ -32,8 +32,8 @@ fn memory_total(meminfo: &str) -> Option<u64> {
     Some(kib * 1024)
 }
 
-/// The files with limits of the process's own group and of those around it, in both versions of control groups. In a
-/// container the group's path may be that of the host: the first files are the container's.
+/// The limit files of the process's cgroup and its ancestors, for cgroup v1 and v2. In a container the cgroup path may
+/// be the host's, so the list begins with the root files, which are the container's.
 fn group_files(cgroup: &str) -> Vec<String> {
     let mut files = vec!["memory.max".to_owned(), "memory/memory.limit_in_bytes".to_owned()];
     let path = cgroup.lines().find_map(|line| line.strip_prefix("0::/"));

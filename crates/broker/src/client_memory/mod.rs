@@ -20,14 +20,14 @@ use crate::metric_names;
 /// The unit in which memory is counted.
 pub(crate) const PAGE: usize = 64 << 10;
 
-/// What an answer may have however little is free, once it is its turn: a batch of the usual `max.message.bytes`.
+/// The response size that is allowed however little memory is free: one batch of the default `max.message.bytes`.
 pub(crate) const SMALLEST_ANSWER: usize = 1 << 20;
 
-/// How long an answer waits for its turn; then it goes without records.
+/// How long a response waits for memory before it is sent without records.
 const TURN: Duration = Duration::from_secs(5);
 
-/// How long a client may neither read the rest of a large answer nor send the rest of a large request, by how much of the
-/// memory is free.
+/// The stall timeouts for a client that is reading a large response or sending a large request. An entry `(n, timeout)`
+/// applies if at least 1/n of the memory is free.
 const PATIENCE: [(usize, Duration); 3] = [
     (2, Duration::from_secs(30)),
     (4, Duration::from_secs(5)),
@@ -48,7 +48,7 @@ pub(crate) struct ClientMemory {
 pub(crate) struct Held(Option<OwnedSemaphorePermit>);
 
 impl ClientMemory {
-    /// So many bytes for all clients together.
+    /// Creates a budget of `bytes` for all clients together.
     pub(crate) fn new(bytes: usize) -> Self {
         let pages = (bytes / PAGE).clamp(
             SMALLEST_ANSWER / PAGE,
@@ -65,7 +65,7 @@ impl ClientMemory {
         (self.pages - self.free.available_permits().min(self.pages)) * PAGE
     }
 
-    /// Shows what is held, until `stop`.
+    /// Exports the reserved bytes as a metric until `stop`.
     pub(crate) async fn measure(self, stop: CancellationToken) {
         let show = async {
             let mut ticks = interval(MEASURED_EVERY);
@@ -77,28 +77,28 @@ impl ClientMemory {
         stop.run_until_cancelled(show).await;
     }
 
-    /// Waits until there is room for a request of this size; who came first is served first. A request that is larger
-    /// than all of the memory has it to itself.
+    /// Reserves memory for a request, waiting in FIFO order. A request that is larger than the budget reserves all of
+    /// it.
     pub(crate) async fn for_request(self, bytes: usize) -> Held {
         self.take(bytes).await
     }
 
-    /// How long a client may make no progress that holds memory.
+    /// The current stall timeout for a client that holds memory.
     pub(crate) fn patience(&self) -> Duration {
         patience(self.free.available_permits(), self.pages)
     }
 
-    /// Whether waiting for more, with what was read already, would hold up others.
+    /// Whether memory is so scarce that holding records while waiting for more would delay other clients.
     pub(crate) fn is_short(&self) -> bool {
         self.patience() < PATIENCE[0].1
     }
 
-    /// How large an answer may become for which the client would take `wanted` bytes.
+    /// The current size limit for a response, if the client accepts `wanted` bytes.
     pub(crate) fn largest_answer(&self, wanted: usize) -> usize {
         largest_answer(wanted, self.free.available_permits(), self.pages)
     }
 
-    /// Room to read so many bytes for an answer, where there is room at once.
+    /// Reserves memory for a response if it is available immediately.
     pub(crate) fn try_to_read(&self, bytes: usize) -> Option<Held> {
         let Some(pages) = self.pages_of(bytes) else {
             return Some(Held(None));
@@ -107,12 +107,12 @@ impl ClientMemory {
         held.ok().map(|held| Held(Some(held)))
     }
 
-    /// Waits for its turn to read so many bytes; `None`: it took too long.
+    /// Waits to reserve memory for a response. Returns `None` on timeout.
     pub(crate) async fn turn_to_read(&self, bytes: usize) -> Option<Held> {
         timeout(TURN, self.take(bytes)).await.ok()
     }
 
-    /// `None`: so little is not counted.
+    /// The number of pages to reserve, or `None` for less than one page.
     fn pages_of(&self, bytes: usize) -> Option<u32> {
         let pages = (bytes / PAGE).min(self.pages);
         u32::try_from(pages).ok().filter(|&pages| pages > 0)
@@ -128,7 +128,7 @@ impl ClientMemory {
 }
 
 impl Held {
-    /// Gives back what `bytes` do not need, and has the rest counted for as long as anybody has them.
+    /// Shrinks the reservation to the size of `bytes`, and keeps it until the last reference to the result is dropped.
     pub(crate) fn count(mut self, bytes: Bytes) -> Bytes {
         let pages = bytes.len() / PAGE;
         if let Some(held) = &mut self.0 {
@@ -142,7 +142,7 @@ impl Held {
     }
 }
 
-/// Bytes with the memory that they count for.
+/// A buffer that owns its memory reservation.
 struct Counted {
     bytes: Bytes,
     _held: OwnedSemaphorePermit,
@@ -159,7 +159,7 @@ fn patience(free: usize, pages: usize) -> Duration {
     rung.map_or(PATIENCE[2].1, |(_, patience)| *patience)
 }
 
-/// Shrinks with the square of what is free, so that many who come at once all find something.
+/// The limit shrinks with the square of the free fraction, so that many concurrent requests all get some memory.
 fn largest_answer(wanted: usize, free: usize, pages: usize) -> usize {
     let part = free as f64 / pages as f64;
     let share = (wanted as f64 * part * part) as usize;

@@ -1,11 +1,10 @@
 //! Decides which time is safe to use for deletion. This is a pure state machine that reads no clock.
 
-/// No clock that works says less: this software is younger. A machine whose clock was reset shows 1970, or the
-/// day its firmware was made.
+/// The earliest plausible time, which predates this software. A clock that was reset shows 1970 or its firmware's build
+/// date.
 pub(crate) const EARLIEST_MS: i64 = 1_735_689_600_000;
 
-/// By how much the cluster's clocks may go ahead of the time that has passed between two answers; what is more is
-/// a leap.
+/// How far the cluster time may outrun the elapsed time between two responses. Anything more is a clock jump.
 const LEAP_MS: i64 = 60_000;
 
 /// The cluster time that the controller last reported, and this machine's wall clock at startup.
@@ -31,15 +30,15 @@ pub(super) struct Agreement {
 /// A cluster time reported by the controller.
 #[derive(Clone, Copy, Debug)]
 struct ClusterTimeSample {
-    /// What it said.
+    /// The reported time.
     told_ms: i64,
-    /// What is believed of it: no leap.
+    /// The reported time, excluding clock jumps that were not accepted.
     believed_ms: i64,
     at: u64,
 }
 
 impl Agreement {
-    /// Nothing was heard yet. Moments count from here, in milliseconds on a clock that never goes back.
+    /// Creates the state without a sample. A `moment` is the monotonic time since this call, in milliseconds.
     pub(super) fn new(started_ms: i64) -> Self {
         Self {
             started_ms,
@@ -47,8 +46,7 @@ impl Agreement {
         }
     }
 
-    /// Takes over what most of the cluster's clocks say. Where the controller does not know, the last that it said
-    /// goes on.
+    /// Records the reported cluster time. If the controller does not know it, the previous sample stays in use.
     pub(super) fn hear(&mut self, cluster_ms: i64, moment: u64) {
         if cluster_ms < EARLIEST_MS {
             return;
@@ -68,13 +66,13 @@ impl Agreement {
         });
     }
 
-    /// What most of the cluster's clocks say by now; `None`: no controller has said it.
+    /// The cluster time, extrapolated to `moment`. Returns `None` if no controller has reported it.
     pub(super) fn cluster_ms(&self, moment: u64) -> Option<i64> {
         let heard = self.heard?;
         Some(later(heard.told_ms, moment.saturating_sub(heard.at)))
     }
 
-    /// The same, but for leaps that are not believed.
+    /// The extrapolated cluster time, excluding clock jumps that were not accepted.
     pub(super) fn believed_ms(&self, moment: u64) -> Option<i64> {
         let heard = self.heard?;
         Some(later(heard.believed_ms, moment.saturating_sub(heard.at)))
@@ -83,7 +81,7 @@ impl Agreement {
     /// The time by which data may be deleted, on a machine whose clock shows `wall_ms`.
     pub(super) fn deletion_ms(&self, wall_ms: i64, moment: u64) -> Option<i64> {
         let cluster_ms = self.believed_ms(moment)?;
-        // A clock that was reset is no second opinion.
+        // Ignore a local clock that was reset.
         Some(if wall_ms < EARLIEST_MS {
             cluster_ms
         } else {
@@ -91,7 +89,7 @@ impl Agreement {
         })
     }
 
-    /// The time that is written on what will expire by it one day: no machine's clock makes it older than it is.
+    /// The timestamp for data that expires by age. A slow local clock cannot make the data look older than it is.
     pub(super) fn stamp_ms(&self, wall_ms: i64, moment: u64) -> i64 {
         self.cluster_ms(moment)
             .map_or(wall_ms, |cluster_ms| wall_ms.max(cluster_ms))

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use crate::metric_names;
 use agreement::Agreement;
 
-/// Clocks that are set by NTP differ by far less.
+/// The clock skew above which a warning is logged. Clocks synchronized by NTP differ by far less.
 const NOTABLE_MS: i64 = 5_000;
 /// How long the cluster time may stay unknown before a warning is logged.
 const UNKNOWN_TIME_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,7 +37,7 @@ struct Shared {
 #[derive(Debug)]
 struct State {
     agreement: Agreement,
-    /// When a difference, or that nothing is known, was last said.
+    /// When the last warning about skew or an unknown cluster time was logged.
     said: Option<Instant>,
 }
 
@@ -48,7 +48,7 @@ impl Default for ClusterClock {
 }
 
 impl ClusterClock {
-    /// The clock of a broker that starts now and has heard of no other.
+    /// Creates a clock that does not know the cluster time yet.
     pub fn new() -> Self {
         Self(Arc::new(Shared {
             started: Instant::now(),
@@ -59,8 +59,8 @@ impl ClusterClock {
         }))
     }
 
-    /// Takes over the controller's answer: what most of the cluster's clocks say, 0 where it does not know. Says so
-    /// where this machine's clock differs.
+    /// Records the cluster time from the controller's response, which is 0 if the controller does not know it. Warns if
+    /// the local clock differs.
     pub fn hear(&self, cluster_ms: i64) {
         let (wall_ms, moment) = (wall_ms(), self.moment());
         let (cluster_ms, believed_ms) = {
@@ -105,13 +105,13 @@ impl ClusterClock {
         }
     }
 
-    /// The time for what will expire by it: this machine's, unless that is behind the cluster's.
+    /// The timestamp for data that expires by age: the later of the local time and the cluster time.
     pub fn stamp_ms(&self) -> i64 {
         let moment = self.moment();
         self.0.state.lock().agreement.stamp_ms(wall_ms(), moment)
     }
 
-    /// Whether a person may be told now: not again and again.
+    /// Rate-limits warnings.
     fn may_log(&self) -> bool {
         let mut state = self.0.state.lock();
         let may = state.said.is_none_or(|said| said.elapsed() >= WARN_INTERVAL);
@@ -149,7 +149,7 @@ impl WallClock for ClusterClock {
     }
 }
 
-/// What follows from a clock that differs.
+/// Describes the effect of the clock skew, for the warning.
 fn consequence(wall_ms: i64, ahead_ms: i64) -> &'static str {
     if ahead_ms > 0 {
         "records and offsets of groups are deleted by the cluster's time, not by this machine's"

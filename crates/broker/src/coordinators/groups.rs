@@ -27,9 +27,9 @@ pub struct GroupCoordinatorParts {
     pub images: ImageStore,
     /// The broker's replicas.
     pub replicas: Arc<ReplicaManager>,
-    /// The way to the active controller.
+    /// The client for the active controller.
     pub controller: ControllerClient,
-    /// What the operator set.
+    /// The configured settings.
     pub settings: GroupSettings,
     /// The broker's clock: offsets expire by it.
     pub clock: ClusterClock,
@@ -96,14 +96,13 @@ impl GroupCoordinator {
         located_in(&*self.topic.ensure().await?, group)
     }
 
-    /// Whether the offsets topic is there, as far as this broker knows: the first group has asked for its
-    /// coordinator.
+    /// Whether the offsets topic exists in this broker's image. The first coordinator lookup creates it.
     pub(crate) fn has_topic(&self) -> bool {
         self.topic.exists()
     }
 
-    /// Creates the offsets topic where it is not there yet. That may take seconds: a request about many groups
-    /// asks once, and then [`located_in`] for each.
+    /// Creates the offsets topic if it does not exist. That may take seconds, so a request about many groups calls this
+    /// once, and then [`located_in`] for each group.
     pub(crate) async fn ensure_topic(&self) -> Result<Arc<ClusterImage>, (ErrorCode, String)> {
         self.topic.ensure().await
     }
@@ -161,7 +160,7 @@ impl GroupCoordinator {
         self.shards.end_transaction(partition, end, deadline).await
     }
 
-    /// Looks at every shard that is served here, between two of its rounds.
+    /// Runs `look` on every shard of this broker, between iterations of the shard's event loop.
     pub(crate) async fn look_at_all<T: Send + 'static>(
         &self,
         look: impl Fn(&GroupShard) -> T + Clone + Send + 'static,

@@ -11,27 +11,27 @@ use tokio::time::Instant;
 use crate::controller_client::ControllerClient;
 use crate::session::ImageStore;
 
-/// How long a broker that has just started waits for others before the topic is created with fewer
-/// replicas than were asked for: the brokers of a new cluster do not all start in the same second, and a
-/// replication factor stays.
+/// How long after startup a broker waits for other brokers before it creates the topic with fewer replicas than
+/// configured. The brokers of a new cluster do not start simultaneously, and the replication factor is not raised
+/// later.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// How long one request waits for the topic; its client asks again.
+/// How long one request waits for the topic. The client then retries.
 const CREATE_WAIT: Duration = Duration::from_secs(5);
 
-/// How the topic is made.
+/// The settings that the topic is created with.
 #[derive(Debug)]
 pub(super) struct TopicPlan {
     pub(super) name: &'static str,
     pub(super) partitions: i32,
-    /// As many as there are brokers, where those are fewer.
+    /// The configured replication factor. It is capped at the number of registered brokers.
     pub(super) replication_factor: i32,
-    /// The key that asks for it.
+    /// The configuration key of the replication factor.
     pub(super) replication_factor_key: &'static str,
     pub(super) configs: Vec<(&'static str, String)>,
 }
 
-/// The topic and its creation. A clone is a handle to the same.
+/// An internal topic that is created on demand. Clones share the state.
 #[derive(Clone, Debug)]
 pub(super) struct InternalTopic {
     images: ImageStore,
@@ -43,7 +43,7 @@ pub(super) struct InternalTopic {
 }
 
 impl InternalTopic {
-    /// Whether it is there, as far as this broker knows.
+    /// Whether the topic exists in this broker's image.
     pub(super) fn exists(&self) -> bool {
         self.images.current().topic(self.plan.name).is_some()
     }
@@ -64,8 +64,8 @@ impl InternalTopic {
         }
     }
 
-    /// An image that has the topic. Creates it where it is not there; `CoordinatorNotAvailable`, with a
-    /// sentence, where that does not work now.
+    /// Returns an image that contains the topic, creating the topic if necessary. Fails with `CoordinatorNotAvailable`
+    /// and a message if it cannot be created now.
     pub(super) async fn ensure(&self) -> Result<Arc<ClusterImage>, (ErrorCode, String)> {
         let (image, name) = (self.images.current(), self.plan.name);
         if image.topic(name).is_some() {
@@ -80,7 +80,7 @@ impl InternalTopic {
         if image.topic(name).is_some() {
             return Ok(image);
         }
-        // Those that are down count: they get their copy when they are back.
+        // Brokers that are down count too: they create their replicas when they return.
         let registered = i32::try_from(image.brokers.len()).unwrap_or(i32::MAX);
         let wanted = self.plan.replication_factor;
         if registered == 0 || (registered < wanted && self.started.elapsed() < GRACE) {
@@ -130,7 +130,7 @@ impl InternalTopic {
     }
 }
 
-/// Why the controller did not create it; another broker may have been faster.
+/// The controller's error message, if any. It is not an error if another broker created the topic first.
 fn refusal(reply: CreateTopicsReply) -> Option<String> {
     let error = reply.topics.into_iter().next()?.error?;
     let exists = i32::from(ErrorCode::TopicAlreadyExists.code());

@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(6);
 /// How long a coordinator waits for its metadata to show the partitions before the producer has to retry.
 const METADATA_WAIT: Duration = Duration::from_millis(500);
 
-/// A producer has written to partitions for the first time in its transaction.
+/// A request to verify or add the partitions that a producer writes to for the first time in a transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct JoinTransaction {
     pub(crate) transactional_id: TransactionalId,
@@ -30,7 +30,8 @@ pub(crate) struct JoinTransaction {
     pub(crate) partitions: Partitions,
     /// The ids of their topics on the asking broker. Empty if that broker's release does not send them.
     pub(crate) topic_ids: BTreeSet<TopicId>,
-    /// The producer's protocol: by V1 it has added them before, by V2 they are added now.
+    /// The transaction protocol. Under V1 the producer has already added the partitions; under V2 this request adds
+    /// them.
     pub(crate) version: TransactionVersion,
 }
 
@@ -57,7 +58,7 @@ pub(crate) async fn join(broker: &BrokerContext, asked: JoinTransaction) -> Resu
     }
 }
 
-/// One attempt, at whoever coordinates the transaction now.
+/// Makes one attempt at the transaction's current coordinator.
 async fn ask(broker: &BrokerContext, asked: &JoinTransaction) -> Result<Partitions, ErrorCode> {
     let image = broker.images.current();
     let coordinator =
@@ -68,7 +69,7 @@ async fn ask(broker: &BrokerContext, asked: &JoinTransaction) -> Result<Partitio
     broker.peers.join_transaction(coordinator, asked).await
 }
 
-/// Answers as the transaction's coordinator, by its own codes.
+/// Handles the request as the transaction's coordinator. Errors are not yet mapped for the producer.
 pub(crate) async fn join_here(
     broker: &BrokerContext,
     asked: JoinTransaction,
@@ -138,7 +139,7 @@ fn for_producer(error: ErrorCode, version: TransactionVersion) -> ErrorCode {
         (error, _) if is_elsewhere(error) => ErrorCode::NotEnoughReplicas,
         // The metadata of the leader or of the coordinator lags. The producer must not conclude that the topic is gone.
         (ErrorCode::UnknownTopicOrPartition, _) => ErrorCode::NotEnoughReplicas,
-        // Producers know the other code from coordinators alone.
+        // Producers expect `ProducerFenced` only from coordinators.
         (ErrorCode::ProducerFenced, _) => ErrorCode::InvalidProducerEpoch,
         (error, _) => error,
     }

@@ -10,7 +10,7 @@ use super::TransactionCoordinator;
 use crate::clock::ClusterClock;
 use crate::metric_names;
 
-/// Between two measurements.
+/// The interval between measurements.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Measures until `stop`.
@@ -30,7 +30,7 @@ pub(crate) async fn measure_transactions(
 }
 
 fn report(shards: &[TransactionStats], now_ms: i64) {
-    // All of them, so that one that no id is in any more shows zero.
+    // Set every state, so that one without ids drops to zero.
     for status in Status::ALL {
         let count: usize = shards.iter().filter_map(|census| census.ids.get(&status)).sum();
         metrics::gauge!(metric_names::TRANSACTIONAL_IDS, "state" => status.name()).set(count as f64);

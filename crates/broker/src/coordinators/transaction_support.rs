@@ -6,12 +6,12 @@ use metadata::ClusterImage;
 use protocol::ErrorCode;
 use protocol::features::{METADATA_VERSION, NUMBERED_ENTRIES};
 
-/// Java's clients show the error as one of authorization, so the log says once what is missing.
+/// Limits the warning to one. It is needed because Java clients report the error as an authorization failure.
 static SAID: Once = Once::new();
 
-/// Refuses whatever bears a transactional id while the cluster may have brokers that know no transactions: those would
-/// show `read_committed` consumers every record, aborted ones too. The error is one that clients do not retry, so that a
-/// producer fails at once instead of hanging.
+/// Rejects transactional requests while the cluster may have brokers without transaction support, which would show
+/// aborted records to `read_committed` consumers. The error is not retriable, so a producer fails immediately instead
+/// of hanging.
 pub(crate) fn transactions_served(image: &ClusterImage) -> Result<(), ErrorCode> {
     let level = image.metadata_version();
     if level >= NUMBERED_ENTRIES {

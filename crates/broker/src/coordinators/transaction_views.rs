@@ -23,15 +23,14 @@ impl TransactionCoordinator {
         }
     }
 
-    /// The transactional ids that are coordinated here, as far as they pass the filter. An error where some of them
-    /// cannot be told yet.
+    /// Lists this broker's transactional ids that match the filter. Fails if a shard cannot respond yet.
     pub(crate) async fn list(&self, filter: ListFilter) -> Result<Vec<ListedTransaction>, ErrorCode> {
         let mut listed = Vec::new();
         for answer in self.ask_all(&TransactionRequest::List(filter)).await {
             match answer {
                 Ok(TransactionReply::Listed(some)) => listed.extend(some),
                 Ok(other) => return Err(unexpected(&other)),
-                // They are another broker's by now.
+                // The shard has moved to another broker.
                 Err(ErrorCode::NotCoordinator) => {}
                 Err(error) => return Err(error),
             }

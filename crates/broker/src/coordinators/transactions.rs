@@ -35,9 +35,9 @@ pub struct TransactionCoordinatorParts {
     pub images: ImageStore,
     /// The broker's replicas.
     pub replicas: Arc<ReplicaManager>,
-    /// The way to the active controller.
+    /// The client for the active controller.
     pub controller: ControllerClient,
-    /// What the operator set.
+    /// The configured settings.
     pub settings: TransactionSettings,
     /// The broker's clock: transactional ids expire by it.
     pub clock: ClusterClock,
@@ -45,7 +45,7 @@ pub struct TransactionCoordinatorParts {
     pub started: Instant,
 }
 
-/// Markers that this broker's shards want written, in the order in which they were decided.
+/// The marker commands of this broker's shards, in the order in which they were issued.
 pub(crate) type MarkerOrders = mpsc::UnboundedReceiver<MarkerCommand>;
 
 /// Serves the transactional ids that this broker coordinates and locates the others. Clones share the state.
@@ -91,8 +91,8 @@ impl TransactionCoordinator {
         (coordinator, orders)
     }
 
-    /// Creates `__transaction_state` where it is not there yet. That may take seconds: a request about many ids asks
-    /// once, and then [`located_in`] for each.
+    /// Creates `__transaction_state` if it does not exist. That may take seconds, so a request about many ids calls
+    /// this once, and then [`located_in`] for each id.
     pub(crate) async fn ensure_topic(&self) -> Result<Arc<ClusterImage>, (ErrorCode, String)> {
         self.topic.ensure().await
     }
@@ -129,7 +129,7 @@ impl TransactionCoordinator {
         answers.into_iter().map(|answer| answer?).collect()
     }
 
-    /// What the shards on this broker have, for metrics.
+    /// The statistics of this broker's shards, for metrics.
     pub(super) async fn census(&self) -> Vec<TransactionStats> {
         self.shards.look_at_all(TransactionShard::census).await
     }
@@ -159,7 +159,7 @@ fn state_topic(settings: &TransactionSettings) -> TopicPlan {
             ("compression.type", "uncompressed".to_owned()),
             ("min.insync.replicas", settings.topic_min_isr.to_string()),
             ("segment.bytes", settings.topic_segment_bytes.to_string()),
-            // A transaction whose decision was lost would end in both ways.
+            // If its outcome were lost, a transaction could be both committed and aborted.
             ("unclean.leader.election.enable", "false".to_owned()),
         ],
     }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use replication::TrafficCounts;
 use tokio::time::Instant;
 
-/// What two looks must lie apart to tell anything.
+/// The minimum interval between samples.
 const LEAST: Duration = Duration::from_millis(900);
-/// Beyond, the first look says nothing of now.
+/// The maximum age of a previous sample that is still used.
 const MOST: Duration = Duration::from_secs(60);
 
 /// The counters at the last sample, and the rates since the previous one.
@@ -37,7 +37,7 @@ impl<K> Default for Rates<K> {
 }
 
 impl<K: Eq + Hash + Clone> Rates<K> {
-    /// Takes what is counted now.
+    /// Records a sample of the counters.
     pub(super) fn measure(&mut self, now: Instant, counts: HashMap<K, TrafficCounts>) {
         let before = self.last.as_ref().map(|(at, before)| (now - *at, before));
         self.known = match before {
@@ -54,14 +54,14 @@ impl<K: Eq + Hash + Clone> Rates<K> {
         self.last = Some((now, counts));
     }
 
-    /// `None`: it was not seen before, or too long ago.
+    /// The rate of `key`, or `None` if it has no recent previous sample.
     pub(super) fn of(&self, key: &K) -> Option<Rate> {
         self.known.get(key).copied()
     }
 }
 
 fn rate(before: TrafficCounts, now: TrafficCounts, passed: Duration) -> Rate {
-    // A replica that was here before may be gone.
+    // The sum can decrease if a replica has moved away.
     let each = |before: u64, now: u64| now.saturating_sub(before) as f64 / passed.as_secs_f64();
     Rate {
         records_in: each(before.records_in, now.records_in),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// For how long an answer is good enough.
+/// How long a result is cached.
 const FRESH: Duration = Duration::from_secs(1);
 
 /// The cached result. Only one computation runs at a time.
@@ -20,7 +20,7 @@ impl<T> Default for Shared<T> {
 }
 
 impl<T> Shared<T> {
-    /// The last answer, or a new one.
+    /// Returns the cached result, or awaits `make` if there is no fresh one.
     pub(crate) async fn get(&self, make: impl Future<Output = T>) -> Arc<T> {
         let mut last = self.0.lock().await;
         if let Some((at, answer)) = &*last

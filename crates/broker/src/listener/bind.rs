@@ -17,7 +17,7 @@ const BACKLOG: i32 = 1024;
 pub struct BindError {
     /// The configured address.
     pub address: HostPort,
-    /// What the system said.
+    /// The I/O error.
     #[source]
     pub source: io::Error,
 }
@@ -30,8 +30,8 @@ fn hint(error: &io::Error) -> &'static str {
     }
 }
 
-/// Opens a listening socket on the first address that the host resolves to and that can be bound. Without a host it
-/// is every interface, for IPv6 and IPv4 alike, or for IPv4 alone where the system has no other.
+/// Listens on the first of the host's addresses that can be bound. An empty host means all interfaces, with both IPv6
+/// and IPv4, or only IPv4 if IPv6 is unavailable.
 pub async fn bind(address: &HostPort) -> Result<TcpListener, BindError> {
     let failed = |source| BindError {
         address: address.clone(),

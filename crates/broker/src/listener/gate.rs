@@ -35,16 +35,16 @@ pub(super) enum Refused {
     TooFast(f64),
 }
 
-/// Addresses whose rates are remembered before those are forgotten that have gone quiet.
+/// The number of tracked addresses at which idle ones are evicted.
 const ADDRESSES: usize = 10_000;
 
 /// Counts open connections; shared by the listeners of a broker.
 #[derive(Clone, Debug)]
 pub struct ConnectionGate {
     limits: ConnectionLimits,
-    /// Where the counts may be changed while the broker runs.
+    /// The source of dynamically configured limits.
     live: Option<(ImageStore, NodeDefaults)>,
-    /// How many descriptors the process may have open, and whose logs come first.
+    /// The process's file descriptor limit, and the broker whose logs have priority.
     descriptors: Option<(u64, BrokerId)>,
     open: Arc<Mutex<Open>>,
     listener: Arc<Listener>,
@@ -60,7 +60,7 @@ struct Listener {
 #[derive(Debug, Default)]
 struct OpenHere {
     total: usize,
-    /// Connections that came lately.
+    /// The recent connection rate.
     lately: Windows,
 }
 
@@ -68,9 +68,9 @@ struct OpenHere {
 struct Open {
     total: usize,
     by_address: HashMap<IpAddr, usize>,
-    /// Connections that came lately.
+    /// The recent connection rate.
     lately: Windows,
-    /// Those from addresses whose rate is limited.
+    /// The recent connection rate of each address that has a quota.
     lately_from: HashMap<IpAddr, Windows>,
 }
 
@@ -94,7 +94,7 @@ impl ConnectionGate {
         }
     }
 
-    /// The same gate for one listener, which has limits of its own besides.
+    /// Returns a gate that shares these limits and adds those of one listener.
     #[must_use]
     pub fn of_listener(&self, name: &str) -> Self {
         let counts = self
@@ -110,7 +110,7 @@ impl ConnectionGate {
         }
     }
 
-    /// Goes by what the cluster's configuration says of how many connections there may be.
+    /// Takes the connection limits from the cluster's dynamic configuration.
     #[must_use]
     pub fn following(self, images: ImageStore, node: NodeDefaults) -> Self {
         Self {
@@ -119,7 +119,7 @@ impl ConnectionGate {
         }
     }
 
-    /// Leaves the logs of this broker the descriptors that they need, of so many that the process may have.
+    /// Reserves file descriptors for this broker's logs, out of the process's `limit`.
     #[must_use]
     pub fn sparing_logs(self, broker: BrokerId, limit: u64) -> Self {
         Self {
@@ -155,7 +155,7 @@ impl ConnectionGate {
         &self.limits
     }
 
-    /// Counts a connection that has come; how long the next one has to wait to be accepted.
+    /// Records a new connection and returns the delay before the next accept.
     pub(super) fn pace(&self) -> Duration {
         let now = Instant::now().into_std();
         let wait = |lately: &mut Windows, rate: u32| {
@@ -212,8 +212,8 @@ impl ConnectionGate {
 }
 
 impl Open {
-    /// Whether one more connection from the address keeps to its rate. Those that do not are not counted: a client that
-    /// tries again and again gets in as often as it may.
+    /// Whether another connection from `address` is within its rate. Rejected connections are not counted, so a client
+    /// that keeps retrying still connects at the allowed rate.
     fn may_come(&mut self, address: IpAddr, rate: f64) -> bool {
         let now = Instant::now().into_std();
         if self.lately_from.len() >= ADDRESSES {

@@ -57,7 +57,7 @@ pub trait KafkaService: Send + Sync + 'static {
 pub struct Services {
     /// Whether it has TLS.
     pub tls: Tls,
-    /// Whom it serves.
+    /// The peers that the port serves.
     pub audience: PeerPolicy,
     /// HTTP/1, HTTP/2 and gRPC.
     pub web: Router,
@@ -78,8 +78,7 @@ impl std::fmt::Debug for Services {
     }
 }
 
-/// Accepts and serves connections until `stop`, then waits for those that are open to end, within a
-/// bound.
+/// Accepts and serves connections until `stop`, then waits a limited time for open ones to close.
 pub async fn serve(listener: TcpListener, services: Services, gate: ConnectionGate, stop: CancellationToken) {
     let port = Arc::new(Port {
         services,
@@ -188,8 +187,8 @@ impl Port {
 }
 
 impl Port {
-    /// Finds out what a connection speaks, after the TLS handshake where it has TLS. `None` where the connection
-    /// ended, said nothing in time, or does not fit the port.
+    /// Detects a connection's protocol, after the TLS handshake if there is one. Returns `None` if the connection
+    /// closed, timed out, or does not match the port's TLS setting.
     async fn open(&self, stream: TcpStream, address: SocketAddr) -> Option<(Protocol, SniffedStream, Peer)> {
         let idle = self.gate.limits().idle;
         let (tls, patience) = match &self.services.tls {

@@ -1,23 +1,23 @@
-//! Who is at the other end of a connection, as far as the connection itself tells.
+//! The identity of a connection's peer, from its address and TLS certificate.
 
 use std::net::SocketAddr;
 
 use security::Principal;
 use transport::{Certificate, Membership};
 
-/// The other end of a connection. Whoever logs in on it has a name of its own besides.
+/// The remote end of a connection. A SASL login has its own principal, which is not stored here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     /// Its address.
     pub address: SocketAddr,
-    /// Whom its certificate names; `User:ANONYMOUS` where it showed none.
+    /// The certificate's principal, or `User:ANONYMOUS` if the peer presented none.
     pub principal: Principal,
-    /// How far it has proved to belong to the cluster.
+    /// Whether the peer has proved that it belongs to the cluster.
     pub membership: Membership,
 }
 
 impl Peer {
-    /// A peer that has shown nothing.
+    /// A plaintext peer.
     pub(super) fn plain(address: SocketAddr) -> Self {
         Self {
             address,

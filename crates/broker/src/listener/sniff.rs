@@ -1,8 +1,8 @@
-//! Which protocol a connection speaks, told from its first bytes.
+//! Detects a connection's protocol from its first bytes.
 //!
-//! Kafka's first four bytes are the length of a frame. HTTP, of either version, begins with a method in
-//! capital letters: as a length that would be more than a gigabyte. TLS begins with a handshake record,
-//! as a length more than 350 MB. Both are beyond any frame that a broker accepts by default.
+//! A Kafka connection begins with a four-byte frame length. HTTP/1 and HTTP/2 begin with an uppercase method, which as
+//! a length would exceed a gigabyte. TLS begins with a handshake record, which would exceed 350 MB. Both are larger
+//! than any frame that a broker accepts by default.
 
 /// What a connection speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,12 +18,12 @@ pub(super) enum Protocol {
 /// How many bytes always suffice for [`classify`].
 pub(super) const ENOUGH: usize = 4;
 
-/// Methods by which HTTP/1 requests begin, and the preface of HTTP/2, each to its fourth byte.
+/// The first four bytes of each HTTP/1 method and of the HTTP/2 preface.
 const HTTP: [&[u8; 4]; 10] = [
     b"PRI ", b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"OPTI", b"PATC", b"CONN", b"TRAC",
 ];
 
-/// Tells the protocol from the bytes that have come so far; `None`: more are needed.
+/// Detects the protocol from the bytes received so far. Returns `None` if more are needed.
 pub(super) fn classify(bytes: &[u8]) -> Option<Protocol> {
     let head = &bytes[..bytes.len().min(ENOUGH)];
     if head.is_empty() {

@@ -1,5 +1,4 @@
-//! A connection whose first bytes have been read to tell its protocol, and are read again by whoever
-//! serves it.
+//! A stream that replays the bytes that protocol detection has consumed.
 
 use std::io;
 use std::pin::Pin;
@@ -17,15 +16,15 @@ pub struct Rewound<S> {
     stream: S,
 }
 
-/// A client's connection with its first bytes put back: those that it sent, or with TLS, those that it meant.
+/// A client connection with its first bytes put back. With TLS, these are the first decrypted bytes.
 pub type SniffedStream = Rewound<Connection>;
 
 /// A connection with or without TLS.
 #[derive(Debug)]
 pub enum Connection {
-    /// As it comes from the network.
+    /// A plaintext connection.
     Plain(TcpStream),
-    /// Decrypted.
+    /// A TLS connection.
     Tls(Box<TlsStream<Rewound<TcpStream>>>),
 }
 
@@ -36,7 +35,7 @@ impl<S> Rewound<S> {
 }
 
 impl SniffedStream {
-    /// The socket, where what is written goes to it as it is.
+    /// The underlying socket, if the connection is plaintext and may be written to directly.
     pub(crate) fn plain_socket(&self) -> Option<&TcpStream> {
         match &self.stream {
             Connection::Plain(socket) => Some(socket),
@@ -46,7 +45,7 @@ impl SniffedStream {
 }
 
 impl Rewound<TcpStream> {
-    /// The same bytes, of a connection that has no TLS.
+    /// Wraps this stream as a plaintext connection.
     pub(super) fn into_plain(self) -> SniffedStream {
         Rewound::new(self.first, Connection::Plain(self.stream))
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// How often a peer's patience is asked for again, which may shrink meanwhile.
+/// How often the timeout is re-evaluated during a stall, because it may shrink.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// A period without progress.
@@ -19,12 +19,12 @@ pub(crate) struct Stall {
 }
 
 impl Stall {
-    /// Something has moved.
+    /// Resets the stall after progress.
     pub(crate) fn end(&mut self) {
         *self = Self::default();
     }
 
-    /// Ready once nothing has moved for as long as `patience` says by then.
+    /// Completes once the stall has lasted as long as the current value of `patience`.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>, patience: impl Fn() -> Duration) -> Poll<Duration> {
         let began = *self.began.get_or_insert_with(Instant::now);
         loop {
@@ -50,7 +50,7 @@ pub(crate) struct StallLimit<S, P> {
 }
 
 impl<S, P: Fn() -> Duration> StallLimit<S, P> {
-    /// Writes to `inner` may stall for as long as `patience` says.
+    /// Wraps `inner`. `patience` returns the current stall timeout.
     pub(crate) fn new(inner: S, patience: P) -> Self {
         Self {
             inner,

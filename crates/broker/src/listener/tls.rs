@@ -1,4 +1,4 @@
-//! TLS at a port: whether its connections have it, the handshake, and renewed certificates.
+//! A port's TLS mode, handshake and certificate renewal.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,36 +19,36 @@ use crate::metric_names;
 
 /// How long a client may take for its side of a handshake.
 pub(super) const HANDSHAKE: Duration = Duration::from_secs(10);
-/// How often certificates are looked at.
+/// How often certificate files are checked for changes.
 const RENEW_EVERY: Duration = Duration::from_secs(5);
-/// From when on an expiry is told of in the log.
+/// The remaining certificate lifetime, in seconds, below which a warning is logged.
 const EXPIRES_SOON: i64 = 7 * 24 * 3600;
-/// How often it is.
+/// The interval between repeated certificate warnings, in seconds.
 const TELL_EVERY: i64 = 24 * 3600;
 
 /// Whether the connections of a port have TLS.
 #[derive(Clone, Debug, Default)]
 pub enum Tls {
-    /// None has.
+    /// Plaintext only.
     #[default]
     Never,
-    /// All have.
+    /// TLS only.
     Always(Arc<ServerTls>),
-    /// Some have: a cluster is on its way from one to the other.
+    /// Both plaintext and TLS are accepted.
     Either(Arc<ServerTls>),
 }
 
 impl Tls {
-    /// What a node's internal port has. Connections without TLS are taken beside it: health is told to everybody, and
-    /// [`PeerPolicy`](super::PeerPolicy) says who gets more.
+    /// The mode of a node's internal port. Plaintext is always accepted, because health checks are open to everyone.
+    /// [`PeerPolicy`](super::PeerPolicy) restricts all other requests.
     pub fn of_nodes(tls: &NodeTls) -> Self {
         tls.server()
             .map_or(Self::Never, |tls| Self::Either(Arc::clone(tls)))
     }
 }
 
-/// Shakes hands, and finds out who the peer is. A client with a certificate must be somebody by it; a node's may have no
-/// name beside its URI.
+/// Performs the handshake and identifies the peer. A client's certificate must map to a principal. A node's need not,
+/// because its only name may be a URI.
 pub(super) async fn accept(
     tls: &ServerTls,
     audience: PeerPolicy,
@@ -78,7 +78,7 @@ pub(super) async fn accept(
     Ok((Connection::Tls(Box::new(stream)), peer))
 }
 
-/// Reads a listener's certificate again when its files change, and shows how long it is good for, until `stop`.
+/// Reloads a listener's certificate when its files change, and reports its remaining lifetime, until `stop`.
 pub async fn keep_certificate(listener: Arc<str>, tls: Arc<ServerTls>, stop: CancellationToken) {
     let mut told = 0;
     let mut reported = None;

@@ -1,4 +1,4 @@
-//! HTTP/1 and HTTP/2 on one connection: pages, health and gRPC from one router.
+//! Serves HTTP/1 and HTTP/2 connections. One router handles pages, health checks and gRPC.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,15 +20,15 @@ use super::audience::PeerFilter;
 use super::peer::Peer;
 use super::stall::StallLimit;
 
-/// How long the head of an HTTP/1 request may take, the wait for the next one included, and how long the
-/// first request of any connection may take. A shorter `connections.max.idle.ms` holds here too.
+/// The timeout for an HTTP/1 request's headers, including the wait between requests, and for any connection's first
+/// request. `connections.max.idle.ms` applies instead if it is shorter.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-/// A peer that answers no ping for so long is gone.
+/// The interval and the timeout of HTTP/2 pings.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// Largest HTTP/2 frame: whole batches in few frames.
 const MAX_FRAME_BYTES: u32 = 1 << 20;
 
-/// How much a peer may send before this side has read it, in bytes, and how much it may ask for at a time.
+/// HTTP/2 flow-control windows, in bytes, and the limit on concurrent streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Http2Windows {
     /// On one stream.
@@ -54,10 +54,11 @@ impl Http2Windows {
     };
 }
 
-/// Serves one connection until its peer leaves; each request carries the peer's address ([`ConnectInfo`]), and its
-/// [`Principal`](security::Principal); after `stop` no further request is taken. A connection
-/// that makes no request is closed after `idle`, or sooner, and so is one that does not read its answers for
-/// `idle`; one of HTTP/2 that has made a request may wait for as long as it answers pings.
+/// Serves one connection until the peer disconnects. Each request carries the peer's address ([`ConnectInfo`]) and
+/// [`Principal`](security::Principal). No new request is accepted after `stop`.
+///
+/// A connection is closed if it sends no request within `idle` at most, or does not read its responses for `idle`. An
+/// HTTP/2 connection that has sent a request stays open while it responds to pings.
 pub(super) async fn serve_connection<S>(
     stream: S,
     peer: Peer,

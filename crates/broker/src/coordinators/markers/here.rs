@@ -10,10 +10,10 @@ use tokio::time::Instant;
 
 use crate::context::BrokerContext;
 
-/// Writes the marker that ends a transaction in one partition, and waits until it is committed. It may be written again.
+/// Writes a transaction marker to one partition and waits until it is committed. The call may be repeated.
 ///
-/// TRANSACTION_COORDINATOR_FENCED and INVALID_PRODUCER_EPOCH: the transaction has a later coordinator. After everything
-/// else it is tried again, at whoever leads then.
+/// TRANSACTION_COORDINATOR_FENCED and INVALID_PRODUCER_EPOCH mean that the transaction has a newer coordinator. After
+/// any other error, the caller retries at the current leader.
 async fn end_here(
     broker: &BrokerContext,
     tp: TopicPartition,
@@ -24,7 +24,7 @@ async fn end_here(
     // Replicas exist before their image is published, and without the name the marker could bypass the group coordinator.
     let topic = image.topics.get(&tp.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
     if topic.name.as_str() == CONSUMER_OFFSETS {
-        // The group coordinator moves the offsets that were committed in the transaction, before anybody hears of it.
+        // The group coordinator must apply the transaction's offset commits before the marker is acknowledged.
         return broker.groups.end_transaction(tp.partition, end, deadline).await;
     }
     let partition = broker.replicas.partition(tp)?;
@@ -32,7 +32,7 @@ async fn end_here(
     committed.map(drop).map_err(PartitionAppendError::code)
 }
 
-/// As [`end_here`], for many: what became of each is told as soon as it is known, by its index.
+/// Runs [`end_here`] for many partitions concurrently, and yields each result with its index as it completes.
 pub(crate) fn end_all_here(
     broker: &Arc<BrokerContext>,
     ends: Vec<(TopicPartition, EndTransaction)>,

@@ -28,7 +28,7 @@ const TOLD_AFTER: u32 = 15;
 /// The delay before retrying a report that the coordinator did not accept.
 const REPORT_PAUSE: Duration = Duration::from_millis(20);
 
-/// A partition as transactions know it.
+/// A partition, identified by topic name as in the transaction log.
 pub(super) type Place = (TopicName, PartitionIndex);
 
 /// The location of a partition's leader, according to this broker's image.
@@ -38,7 +38,7 @@ pub(super) enum LeaderLocation {
     Unknown,
     /// Nobody leads it at the moment.
     Leaderless,
-    /// This broker leads it.
+    /// The given broker leads it.
     LedBy(BrokerId, TopicPartition),
 }
 
@@ -68,7 +68,7 @@ pub(super) struct Sending {
     pub(super) transactional_id: TransactionalId,
     pub(super) place: Place,
     pub(super) tp: TopicPartition,
-    /// In whose name.
+    /// The transaction's producer.
     pub(super) producer: Producer,
     pub(super) marker: EndMarker,
     pub(super) version: TransactionVersion,
@@ -88,7 +88,7 @@ pub(super) struct Todo {
 /// The state of one partition's marker.
 #[derive(Clone, Copy, Debug)]
 enum Marker {
-    /// It is sent at this time, or as soon as somebody else leads than the broker that was tried.
+    /// The marker is sent at `until`, or earlier if the leader is no longer the broker that was tried.
     Waits {
         until: Instant,
         tried: Option<BrokerId>,
@@ -115,7 +115,7 @@ enum CommandState {
 /// The state of a report to the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reporting {
-    /// One can be made from then on.
+    /// The next report may be sent from this time.
     From(Instant),
     OnItsWay,
 }
@@ -124,15 +124,15 @@ enum Reporting {
 struct Pending {
     order: MarkerCommand,
     standing: CommandState,
-    /// Those that are not settled.
+    /// The markers that are not settled yet.
     markers: BTreeMap<Place, Marker>,
     on_their_way: usize,
-    /// Settled, and the coordinator has not confirmed that it knows.
+    /// The settled partitions that the coordinator has not acknowledged yet.
     settled: Partitions,
     reporting: Reporting,
-    /// The order that takes this one's place.
+    /// The command that will replace this one.
     next: Option<MarkerCommand>,
-    /// The first check that begins after the latest order arrived.
+    /// The first check that begins after the latest command arrived.
     decisive_check: MetadataCheck,
     /// Whether a marker waits for that check.
     needs_check: bool,
@@ -142,9 +142,9 @@ struct Pending {
 #[derive(Debug, Default)]
 pub(super) struct PendingMarkers {
     pending: BTreeMap<TransactionalId, Pending>,
-    /// Those that may have something to be done now.
+    /// The transactions that may have work due now.
     touched: BTreeSet<TransactionalId>,
-    /// When others have.
+    /// The deadlines of delayed work.
     timers: BTreeSet<(Instant, TransactionalId)>,
     /// The last check that began, and the last that completed. One runs at a time.
     check_begun: MetadataCheck,
@@ -188,7 +188,7 @@ impl PendingMarkers {
         let Some(pending) = self.pending.get_mut(id) else {
             return;
         };
-        // An order that has been replaced since has nothing more to be told.
+        // Ignore the response if the command has been replaced.
         if pending.order.command_id != report.command_id {
             return;
         }
@@ -196,7 +196,7 @@ impl PendingMarkers {
         self.touched.insert(id.clone());
     }
 
-    /// Looks again at all that waits: partitions may have new leaders, or be gone.
+    /// Schedules all pending commands for re-evaluation, because partitions may have new leaders or be deleted.
     pub(super) fn cluster_changed(&mut self) {
         self.touched.extend(self.pending.keys().cloned());
     }
@@ -207,7 +207,7 @@ impl PendingMarkers {
         self.cluster_changed();
     }
 
-    /// When [`due`](Self::due) has something to do by itself.
+    /// The time at which [`due`](Self::due) must be called even if no event occurs.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         self.timers.first().map(|(due, _)| *due)
     }
@@ -218,7 +218,7 @@ impl PendingMarkers {
         self.pending.len()
     }
 
-    /// What is to be done now, in the cluster as it is.
+    /// Returns the actions that are due. `find` looks up a partition's current leader.
     pub(super) fn due(&mut self, now: Instant, find: impl Fn(&Place) -> LeaderLocation) -> Todo {
         while self.timers.first().is_some_and(|(due, _)| *due <= now)
             && let Some((_, id)) = self.timers.pop_first()
@@ -254,7 +254,7 @@ enum Next {
     /// Never: it is done.
     Done,
     At(Instant),
-    /// When something happens to it.
+    /// On its next event.
     Event,
 }
 
@@ -321,7 +321,7 @@ impl Pending {
         self.reporting = Reporting::From(now);
         match (answer, told) {
             (Ok(()), MarkerResult::Settled(partitions)) => self.settled = self.settled.without(partitions),
-            // What is left is ordered again: by the coordinator after a while, or by whoever is in its place.
+            // The coordinator or its successor issues a new command for the remaining markers.
             (Ok(()), MarkerResult::Refused) | (Err(ErrorCode::NotCoordinator), _) => {
                 self.standing = CommandState::Over;
             }
@@ -334,7 +334,7 @@ impl Pending {
         self.settled.insert(place.0.clone(), place.1);
     }
 
-    /// Does what can be done now.
+    /// Adds this command's due actions to `todo`.
     fn advance(
         &mut self,
         now: Instant,
@@ -366,7 +366,7 @@ impl Pending {
         }
     }
 
-    /// Sends each marker whose time has come, and says when the next one's does.
+    /// Queues the markers that are due, and returns the time of the next retry.
     fn send(
         &mut self,
         now: Instant,
@@ -388,7 +388,7 @@ impl Pending {
             match find(place) {
                 LeaderLocation::Unknown if checked >= self.decisive_check => gone.push(place.clone()),
                 LeaderLocation::Unknown => self.needs_check = true,
-                // It is looked at again when the cluster has changed.
+                // Retried when the metadata changes.
                 LeaderLocation::Leaderless => {}
                 LeaderLocation::LedBy(leader, tp) if until <= now || tried != Some(leader) => {
                     *marker = Marker::OnItsWay { to: leader, attempts };
@@ -411,7 +411,8 @@ impl Pending {
         again
     }
 
-    /// Tells what is settled: all at once, unless something takes longer.
+    /// Reports the settled partitions. It waits for markers on their first attempt, but not for those that are being
+    /// retried.
     fn report_settled(&mut self, now: Instant, todo: &mut Todo) -> Next {
         if self.markers.is_empty() && self.settled.is_empty() {
             return Next::Done;

@@ -19,16 +19,15 @@ use super::pending::{LeaderLocation, MetadataCheck, PendingMarkers, Sending};
 use crate::context::BrokerContext;
 use crate::coordinators::transactions::MarkerOrders;
 
-/// For how long a leader may wait for its followers, before the marker is written again. A leader that resigns says so
-/// at once.
+/// How long a leader may wait for replication before the marker is retried. A leader that resigns responds immediately.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Before a failed metadata check is retried.
 const CHECK_BACKOFF: Duration = Duration::from_millis(200);
-/// Orders and answers that are taken in at a time.
+/// The maximum number of commands, and of events, received per iteration.
 const AT_ONCE: usize = 4096;
 
-/// Markers of one call at most: a new coordinator may have to write those of every transaction that its predecessor was
-/// ending, and a call has a limit.
+/// The maximum number of markers per request. Requests are limited in size, and a new coordinator may have to write the
+/// markers of every transaction that its predecessor was ending.
 const MOST_IN_A_CALL: usize = 10_000;
 
 /// The outcome of a request.
@@ -38,10 +37,10 @@ enum Event {
     MetadataChecked(MetadataCheck),
 }
 
-/// The way back of what is sent.
+/// The channel on which request outcomes return to the writer.
 type Events = mpsc::UnboundedSender<Event>;
 
-/// Writes markers until `stop`. What is not written then is ordered again by whoever coordinates next.
+/// Writes markers until `stop`. The next coordinator reissues the commands for any that remain unwritten.
 pub(crate) async fn write_markers(
     broker: Arc<BrokerContext>,
     mut orders: MarkerOrders,
@@ -50,7 +49,7 @@ pub(crate) async fn write_markers(
     let mut images = broker.images.subscribe();
     let mut image = Arc::clone(&images.borrow());
     let mut pending = PendingMarkers::default();
-    // As many events come as there is work under way.
+    // The queue is bounded by the work in flight.
     let (told, mut events) = mpsc::unbounded_channel();
     let mut work: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
     let (mut ordered, mut happened) = (Vec::new(), Vec::new());
@@ -108,7 +107,7 @@ async fn check_metadata(broker: Arc<BrokerContext>, check: MetadataCheck, told: 
     drop(told.send(Event::MetadataChecked(check)));
 }
 
-/// Has a broker write markers, in one call; each is answered once.
+/// Sends markers to one leader in one request, and emits exactly one result per marker.
 async fn send(broker: Arc<BrokerContext>, leader: BrokerId, markers: Vec<Sending>, told: Events) {
     let deadline = Instant::now() + PATIENCE;
     let timestamp = broker.clock.stamp_ms();
@@ -129,14 +128,14 @@ async fn send(broker: Arc<BrokerContext>, leader: BrokerId, markers: Vec<Sending
         broker.peers.write_markers(leader, &ends, deadline).boxed()
     };
     let mut unanswered: Vec<Option<Sending>> = markers.into_iter().map(Some).collect();
-    // Nobody listens any more where the broker ends.
+    // The receiver is gone if the broker is shutting down.
     let tell = |sent, answer| drop(told.send(Event::Answered(sent, answer)));
     while let Some((index, answer)) = answers.next().await {
         if let Some(sent) = unanswered.get_mut(index).and_then(Option::take) {
             tell(sent, answer);
         }
     }
-    // The other broker was not reached, or is gone. What it has written all the same is written again.
+    // The leader was unreachable or went down. These markers are retried, even if it has already written them.
     for sent in unanswered.into_iter().flatten() {
         tell(sent, Err(ErrorCode::NetworkException));
     }
