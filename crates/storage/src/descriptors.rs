@@ -2,20 +2,19 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Descriptors to have for a partition: idle it holds its active `.log` alone; rolling and reading
-/// older segments take more for a while.
+/// The descriptors to budget per partition. An idle one holds only its active `.log`, but rolling and reading older
+/// segments temporarily need more.
 const PER_PARTITION: u64 = 3;
 /// Descriptors for everything else: connections, the metadata log, the hint store, readers of old segments.
 const RESERVE: u64 = 1_024;
-/// Partitions to be ready for, whatever is there at start.
+/// The minimum number of partitions to budget for, however few exist at startup.
 const EXPECTED_PARTITIONS: u64 = 1_000;
 /// Descriptors used by neither clients nor logs: connections to other nodes, locks and pollers.
 const OTHERS: u64 = 128;
-/// What a replica's log may have open at a time: the segment that is written, and one that is read or begun.
+/// The files that a log may have open at once: the active segment, and one that is being read or created.
 const OF_A_LOG: u64 = 2;
 
-/// Raises the soft limit on open files to the hard one, as far as the system lets us, and returns
-/// the limit that is in force; `None` stands for no limit.
+/// Raises the soft limit on open files towards the hard limit. Returns the resulting limit, or `None` if unlimited.
 pub fn raise_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     if limit.current == limit.maximum {

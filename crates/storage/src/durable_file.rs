@@ -11,8 +11,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Replaces the file at `path` by `bytes`, durably. Writers of one path must take turns: they share
-/// the temp file `<path>.tmp`, which a crash may leave behind and the next write replaces.
+/// Durably replaces the file at `path` with `bytes`. Writes to one path must not run concurrently, because they share
+/// the temporary file `<path>.tmp`. A crash may leave that file behind, and the next write replaces it.
 pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(path, bytes, |temp| File::create(temp))
 }

@@ -35,8 +35,8 @@ pub struct HintStore {
 }
 
 impl HintStore {
-    /// Opens the store in the directory `path`, which it has for itself; creates it, and creates it
-    /// anew when what is there does not open or is of another format.
+    /// Opens or creates the store in `path`, a directory that nothing else uses. A store that fails to open or has
+    /// another format is recreated.
     pub fn open(path: &Path) -> Result<Self, HintError> {
         // sled may panic on damaged files, so a panic counts as a failure to open.
         match panic::catch_unwind(|| Self::open_existing(path)).unwrap_or(Err(HintError::Panicked)) {
@@ -71,7 +71,8 @@ impl HintStore {
         Ok(offset.filter(|&offset| offset >= 0).map(Offset))
     }
 
-    /// Notes high watermarks. One by one: until a batch ends, sled keeps a copy of a page for each of its keys.
+    /// Stores high watermarks one at a time. In a batch, sled would keep a copy of a page for each key until the batch
+    /// ends.
     pub fn set(&self, hints: impl IntoIterator<Item = (TopicPartition, Offset)>) -> Result<(), HintError> {
         for (partition, offset) in hints {
             self.db.insert(key(partition), &offset.0.to_be_bytes())?;
@@ -85,7 +86,7 @@ impl HintStore {
         Ok(())
     }
 
-    /// Writes what is noted to the file; returns when sled has.
+    /// Flushes the hints to disk, and blocks until sled has finished.
     pub fn flush(&self) -> Result<(), HintError> {
         self.db.flush()?;
         Ok(())

@@ -5,11 +5,11 @@ use std::{
     io::{self, Write},
 };
 
-/// What a disk takes in a few milliseconds.
+/// The bytes between syncs, which a disk writes in a few milliseconds.
 pub(crate) const SYNC_STEP: usize = 1 << 20;
 
-/// A file that is synced as it grows, so that another file's fsync never queues behind all of it. The last step is the owner's
-/// to sync.
+/// A file that is synced as it grows, so that another file's fsync never queues behind all of it. The caller must sync
+/// the final part.
 #[derive(Debug)]
 pub struct PacedFile {
     file: File,

@@ -41,7 +41,7 @@ pub struct RecoveryReport {
     pub lost: bool,
 }
 
-/// A walk over a log's segments that rebuilds what is derived from the batches.
+/// A scan of a log's segments that rebuilds the state derived from its batches.
 #[derive(Debug)]
 pub(crate) struct Recovery {
     /// Everything below was synced; `None`: not known.
@@ -170,7 +170,7 @@ impl Recovery {
         Ok(())
     }
 
-    /// Writes what is left above the recovery point again, and syncs it.
+    /// Rewrites and syncs the remaining data above the recovery point.
     pub(crate) fn prove(&mut self) -> Result<(), StorageError> {
         for (segment, synced) in &self.unproven {
             let (file, path) = (segment.hold_for_write()?, segment.path(FileKind::Log));
@@ -333,9 +333,9 @@ impl Recovery {
     }
 }
 
-/// Whether the bytes from `valid` on were never whole: the first part of a batch that was being written,
-/// with nothing whole behind it, or zeroes, which some file systems show where a length became durable
-/// before the bytes. Anything else was whole once, and may have been durable.
+/// Whether the bytes from `valid` onwards are a torn write. That is either a partial batch with no complete batch after
+/// it, or zeroes, which some file systems return if the length became durable before the data. Anything else was once
+/// complete, and may have been durable.
 fn is_torn(segment: &Segment, valid: u64, next: Offset, damage: &Damage) -> Result<bool, StorageError> {
     let file = segment.file()?;
     let mut tail = vec![0; (segment.size() - valid) as usize];

@@ -44,10 +44,11 @@ const SEALED_FILES_OPEN: usize = 2;
 #[derive(Debug)]
 pub(crate) struct LogFiles {
     dir: ArcSwap<PathBuf>,
-    /// Held while the index files of any segment are written. After a truncation a new segment may have the
-    /// name of one that a reader still looks at: a lock of the segment's own would not do.
+    /// Held while any segment's index files are written. A per-segment lock is not enough: after a truncation, a new
+    /// segment may reuse the name of one that is still being read.
     index_files: Mutex<()>,
-    /// Read last first; by segment, since a compacted one takes the name of an older one.
+    /// Open files, most recently read first. They are keyed by id, because a compacted segment reuses an older one's
+    /// name.
     sealed: Mutex<Vec<(SegmentId, Arc<File>)>>,
     next_id: AtomicU64,
     /// The log's segments, once it is open: a transaction index is rebuilt with the help of earlier segments.
@@ -257,7 +258,7 @@ impl Segment {
         self.gone.load(Ordering::Acquire)
     }
 
-    /// From here on no reader writes its index files.
+    /// Stops readers from writing this segment's index files.
     fn give_up_names(&self) {
         let _files = self.files.index_files.lock();
         if !self.gone.swap(true, Ordering::AcqRel) {
@@ -282,7 +283,7 @@ impl Segment {
         self.file.load().is_some()
     }
 
-    /// Lets go of the file: the segment is sealed and synced.
+    /// Releases the write handle once the segment is sealed and synced.
     pub(crate) fn release(&self) {
         if let Some(file) = self.file.swap(None) {
             self.files.keep_sealed(self.id, file);
@@ -380,7 +381,7 @@ impl Segment {
         end.unwrap_or(limit)
     }
 
-    /// The indexes of a sealed segment as their files tell, which are rebuilt if need be.
+    /// Loads a sealed segment's indexes from their files, rebuilding them if necessary.
     pub(crate) fn load_indexes(&self) -> Result<SegmentIndexes, StorageError> {
         if let Some(indexes) = self.stored_indexes(0)? {
             return Ok(indexes);
@@ -388,7 +389,7 @@ impl Segment {
         self.rebuild_indexes()
     }
 
-    /// The index files as they are, `None` when they are missing or cannot be right.
+    /// Reads the index files. Returns `None` if they are missing or invalid.
     pub(crate) fn stored_indexes(&self, interval: u32) -> Result<Option<SegmentIndexes>, StorageError> {
         let (offsets, times) = (self.path(FileKind::OffsetIndex), self.path(FileKind::TimeIndex));
         SegmentIndexes::load(self.base, interval, self.size(), &offsets, &times)

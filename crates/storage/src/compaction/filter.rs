@@ -1,4 +1,4 @@
-//! What is left of one batch: Kafka's `MemoryRecords.filterTo` under the rules of its `Cleaner`.
+//! Filters one batch, like Kafka's `MemoryRecords.filterTo` under the rules of its `Cleaner`.
 
 use std::io::{self, Read};
 
@@ -38,7 +38,7 @@ pub(crate) struct Filter<'a> {
     pub(crate) survivors: &'a Survivors,
     /// The time, ms since 1970.
     pub(crate) now_ms: i64,
-    /// Until when a tombstone stays that is met for the first time.
+    /// The delete horizon for tombstones that are seen for the first time.
     pub(crate) horizon_ms: i64,
     pub(crate) removal: RemovalBounds,
 }
@@ -174,7 +174,8 @@ impl Filter<'_> {
             survey.read = header.record_count.max(0) as u64;
             return Ok(survey);
         }
-        // A horizon must not begin before what the tombstone deletes is gone: beyond the map nothing is.
+        // A delete horizon may start only once the deleted records are gone, and nothing is removed beyond the offset
+        // map.
         let has_deleted = header.next_offset() <= self.map.end() && !header.is_control();
         let mut walk = walk(batch, header)?;
         while let Some((record, bytes)) = walk.next_record()? {
@@ -202,7 +203,7 @@ impl Filter<'_> {
         if self.survivors.none_in(offset..offset.next()) {
             return false;
         }
-        // A record without a key is from before the topic was compacted, and goes.
+        // A record without a key predates the topic's compaction, and is dropped.
         let Some(key) = record.key else { return false };
         let is_newest = self.survivors.contains(offset)
             || self.map.get(key.of(bytes)).is_none_or(|newest| offset >= newest);
@@ -251,7 +252,7 @@ pub(crate) fn marker_of(batch: &[u8], header: &BatchHeader) -> Result<Option<Mar
     Ok(record.map(|(record, bytes)| Marker::of_key(record.key.map(|key| key.of(bytes)))))
 }
 
-/// A walk's error comes back through the codec as it went in.
+/// Recovers a `WalkError` that the codec passed through as an I/O error.
 fn walk_error(error: io::Error) -> WalkError {
     match error
         .get_ref()

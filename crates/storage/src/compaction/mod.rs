@@ -1,16 +1,18 @@
-//! Compaction: of each key, the log keeps the last record.
+//! Log compaction, which keeps the last record of each key.
 //!
-//! The parts that decide are pure: [`plan`] (what is dirty, what is cleaned together), [`offset_map`]
-//! (the newest offset of each key, in bounded memory), [`transactions`] (whose records count),
-//! [`filter`] (what is left of one batch). `Log::compact` applies them to files and swaps the result
-//! in; `LogManager`'s cleaner threads choose the log, at the [`Throttle`]'s pace.
+//! The decisions are pure: [`plan`] finds the dirty range and groups segments, [`offset_map`] holds each key's newest
+//! offset in bounded memory, [`transactions`] identifies aborted records, and [`filter`] filters one batch.
+//! `Log::compact` applies them to files and swaps in the result. `LogManager`'s cleaner threads choose the log, and the
+//! [`Throttle`] limits their I/O.
 //!
-//! The rules are those of Kafka's `Cleaner` and `LogCleanerManager`: records keep their offsets and
-//! bytes; batches keep their offset range and sequence; a tombstone goes `delete.retention.ms` after
-//! a cleaning first met it as the last record of its key (KIP-534); the last batch of each active
-//! producer stays, empty if need be. What differs: the last batch of every segment that is written
-//! stays too, so that a segment's extent is known from its batches alone; and markers and
-//! tombstones wait for all replicas ([`removal`]).
+//! The rules are those of Kafka's `Cleaner` and `LogCleanerManager`:
+//!
+//! - Records keep their offsets and bytes, and batches keep their offset range and sequence.
+//! - A tombstone is removed `delete.retention.ms` after compaction first finds it as its key's last record (KIP-534).
+//! - The last batch of each active producer is kept, even if it is empty.
+//!
+//! There are two differences. The last batch of every output segment is also kept, so that a segment's offset range is
+//! known from its batches alone. The removal of markers and tombstones waits for all replicas ([`removal`]).
 
 pub(crate) mod filter;
 pub(crate) mod offset_map;

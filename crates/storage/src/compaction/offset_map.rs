@@ -1,7 +1,7 @@
-//! The newest offset of each key, in bounded memory: keys are hashed to 128 bits and not kept.
+//! The newest offset of each key, in bounded memory. Only a 128-bit hash of each key is stored.
 //!
-//! The hash is keyed anew for each map, by two independent SipHashes: a client that does not know
-//! the keys cannot make two of its records collide, and by chance it does not happen.
+//! Each map uses two independent SipHashes with fresh keys. A client therefore cannot craft a collision, and the chance
+//! of an accidental one is negligible.
 
 use std::{
     hash::{BuildHasher, Hasher, RandomState},
@@ -14,11 +14,12 @@ use protocol::Offset;
 const SLOT: usize = size_of::<Slot>();
 /// A map smaller than this is not worth a bound.
 const SLOTS_MIN: usize = 16;
-/// Keys whose slots are fetched from memory together. One after the other, that wait is a fifth of a cleaning.
+/// The number of keys whose slots are prefetched together. Fetching them one by one takes a fifth of the compaction
+/// time.
 const GROUP: usize = 32;
 
-/// Two halves of a hash, and the offset plus one: all zeroes is an empty slot, which the system hands
-/// out without writing it.
+/// Two halves of a hash, and the offset plus one. An empty slot is all zeroes, so a new table needs no initializing
+/// writes.
 type Slot = [u64; 3];
 
 /// An open-addressed table with linear probing.
@@ -77,7 +78,7 @@ impl OffsetMapBuilder {
         self.map.end = self.map.end.max(end);
     }
 
-    /// Notes the newest offset of a key. The caller sees to it that the map is not full.
+    /// Records the newest offset of a key. The caller must ensure that the map is not full.
     pub(crate) fn put(&mut self, key: &[u8], offset: Offset) {
         self.pending.push((self.map.hash(key), offset));
         if self.pending.len() == GROUP || self.map.len + self.pending.len() >= self.capacity {

@@ -1,4 +1,5 @@
-//! Where in the dirty part of a log records may survive a cleaning: batches elsewhere need not be read a second time.
+//! Tracks which offsets in the dirty part of a log may survive compaction, so that other batches need not be read
+//! again.
 
 use std::ops::Range;
 
