@@ -184,7 +184,7 @@ fn a_shift_whose_coordinator_hangs_is_not_done_twice() {
             ErrorCode::None => assert_eq!(answer.offsets[0].after, Some(BEFORE - SHIFT), "{answer:?}"),
             ErrorCode::RequestTimedOut => {
                 let said = answer.error.unwrap_or_default().message;
-                assert!(said.contains("may have been reset"), "{said}");
+                assert!(said.contains("may have been done"), "{said}");
             }
             other => panic!("{other:?}: {answer:?}"),
         }
