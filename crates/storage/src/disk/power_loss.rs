@@ -1,17 +1,15 @@
-//! What a power loss leaves of a directory: what was synced, and of the rest whatever chance allows.
+//! Simulates a power loss in one directory: synced data survives, and a random part of the rest does.
 //!
-//! A [`Journal`] looks at the directory between any two operations of a thread and keeps apart what is there
-//! from what is on the disk for good: of each file its bytes as of its last sync, of the directory its
-//! names as of the directory's. The one may be lost without the other: a name may lead to a file that is
-//! still empty, and a file that was synced may have no name.
+//! A [`Journal`] inspects the directory between a thread's operations and tracks visible and durable state separately.
+//! A file's bytes are durable as of its last sync, and its name as of the directory's. So a name may refer to a file
+//! that is still empty, and a synced file may have no name.
 //!
-//! What was not synced survives by halves. Of bytes behind a file's synced end all, none, the first few,
-//! or zeroes in their place, as on a file system that knows a file's length before its bytes. Of the changes
-//! to names, for each file the first few of its own, whatever becomes of other files' ([`Order::Files`]), or
-//! the first few of all ([`Order::Directory`], what a file system that journals its metadata leaves).
+//! Bytes after a file's synced end survive completely, as a prefix or not at all, or are replaced by zeroes, as on a
+//! file system that persists the length before the data. Of the unsynced name changes, a prefix survives: either per
+//! file ([`Order::Files`]), or of the whole directory ([`Order::Directory`], as with metadata journaling).
 //!
-//! A sync may fail ([`Journal::fail_sync`]). What it was to write stays in the file for all who read it, and counts as
-//! written for every later sync: only what is written again comes to the disk. So does Linux.
+//! A sync may fail ([`Journal::fail_sync`]). As on Linux, its data stays readable but later syncs treat it as clean, so
+//! it reaches the disk only if it is rewritten.
 
 use std::{
     cell::RefCell,
@@ -58,11 +56,11 @@ impl Change {
 struct Bytes {
     now: Rc<[u8]>,
     synced: Rc<[u8]>,
-    /// Of `now`: what a failed sync was to write, and nobody has written again since.
+    /// The ranges of `now` that a failed sync did not persist and that have not been rewritten.
     forgotten: Vec<Range<usize>>,
 }
 
-/// A directory, as it is and as it is on the disk for good.
+/// A directory's visible and durable state.
 #[derive(Clone, Debug, Default)]
 struct Directory {
     names: BTreeMap<String, FileId>,
@@ -79,7 +77,7 @@ pub(crate) struct Moment {
     pub(crate) before: String,
 }
 
-/// Random numbers that a seed brings back.
+/// A seeded random number generator.
 #[derive(Debug)]
 struct Chance(u64);
 
@@ -294,7 +292,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Has the next sync of a file whose name ends so fail; `None`: none fails. Returns whether one was still to fail.
+    /// Fails the next sync of a file whose name has this ending, or none if `None`. Returns whether a failure was still
+    /// pending.
     pub(crate) fn fail_sync(&self, ending: Option<&'static str>) -> bool {
         std::mem::replace(&mut self.0.borrow_mut().failing, ending).is_some()
     }

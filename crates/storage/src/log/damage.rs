@@ -80,7 +80,7 @@ impl Budget {
         }
     }
 
-    /// Whether so many bytes more may be verified; they count as such then.
+    /// Whether the budget allows verifying `size` more bytes. If so, they are charged to it.
     fn allows(&mut self, size: u64) -> bool {
         let most = self.left + self.searched * VERIFIED_PER_BYTE;
         let allowed = self.verified + size <= most;
@@ -126,7 +126,7 @@ impl Log {
             };
             let begin = if i == at {
                 match segment.with_indexes(|indexes| indexes.position_for(from)) {
-                    // Indexes are made of the batches where they are missing; the damage is in the way.
+                    // A missing index cannot be rebuilt from damaged batches.
                     Err(StorageError::Corrupt { .. }) => 0,
                     begin => begin?,
                 }
@@ -159,7 +159,7 @@ impl Bytes<'_> {
     /// The first wanted batch, as its base offset and position, of a walk from `begin`, where the index says
     /// that a batch begins.
     fn first(&self, begin: u64, wanted: BatchCriteria) -> io::Result<Option<(Offset, u64)>> {
-        // As a read has it: an index that leads astray is not followed.
+        // As in a normal read, ignore an incorrect index.
         let fits = |(header, _): (BatchHeader, u64)| header.base_offset <= wanted.from;
         let begin = if self.whole_at(begin)?.is_some_and(fits) {
             begin

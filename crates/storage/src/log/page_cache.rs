@@ -11,7 +11,7 @@ use rustix::io::{ReadWriteFlags, preadv2};
 
 use super::Log;
 
-/// Pages go in steps of the kernel's largest folio: one that lies partly outside a range would stay for good.
+/// The eviction step: the kernel's largest folio. A folio that is partly outside a range would never be evicted.
 const STEP_BYTES: u64 = 2 << 20;
 
 /// Fills `buffer` from `position` on, unless that would wait for the disk or the file system cannot tell.
@@ -34,7 +34,7 @@ pub(crate) fn try_evict(file: &File, position: u64) -> bool {
     read_if_cached(file, position, &mut [0]).is_none()
 }
 
-/// How far the active segment's pages have been given back.
+/// How far the active segment's pages have been evicted.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Evicted {
     segment: Offset,
@@ -59,8 +59,8 @@ impl Evicted {
 }
 
 impl Log {
-    /// Takes all but the last `keep` bytes of the active segment out of the page cache; to be called after a flush. Nothing
-    /// can be lost by it: the kernel drops only what is on the disk.
+    /// Evicts all but the last `keep` bytes of the active segment from the page cache. Call it after a flush. It cannot
+    /// lose data, because the kernel drops only clean pages.
     pub fn evict_behind(&self, keep: u64) {
         let active = self.active();
         let range = self.evicted.lock().advance(active.base(), active.size(), keep);

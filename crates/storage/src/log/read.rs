@@ -270,7 +270,7 @@ fn pread(file: &File, position: u64, len: usize) -> io::Result<Vec<u8>> {
             Err(error) => return Err(error.into()),
         }
     }
-    // An allocation may be larger than asked for, and beyond `len` a writer may be at work.
+    // The allocation may be larger than requested, and a writer may still be writing the bytes beyond `len`.
     buffer.truncate(len);
     Ok(buffer)
 }

@@ -1,4 +1,4 @@
-//! Offsets by time: which record is the first at or after a moment, and which is the latest.
+//! Offset lookups by timestamp: the first record at or after a time, and the record with the largest timestamp.
 
 use std::{fs::File, os::unix::fs::FileExt};
 
@@ -70,7 +70,7 @@ fn largest_in(segment: &Segment, log_start: Offset) -> Result<Option<i64>, Stora
         return Ok(newest);
     }
     let position = segment.with_indexes(|indexes| indexes.position_for(log_start))?;
-    // The index does not tell whether its newest record lies behind the log's start.
+    // The index does not show whether its newest record is below the log start offset.
     let file = segment.file()?;
     let mut scanner = Scanner::new(&file, position, segment.size());
     let mut largest = None;

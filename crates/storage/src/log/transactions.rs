@@ -137,8 +137,8 @@ pub(super) fn aborted_in_memory(
     .ok()
 }
 
-/// The aborted transactions with a record from `from` on and below `until`. Their markers may lie far behind; the
-/// search ends at an entry that says that all before `until` was decided by then.
+/// The aborted transactions with a record in `from..until`. Their markers may come much later, so the search continues
+/// to an entry that shows that everything before `until` was decided.
 fn aborted_within<E>(
     segments: &SegmentList,
     from: Offset,

@@ -58,8 +58,7 @@ struct SelectedBatches {
 }
 
 impl Window<'_> {
-    /// Chooses the batches to return. What lies before damage is returned; the next read meets the
-    /// damage first.
+    /// Selects the batches to return. Batches before any damage are returned, and the next read reports the damage.
     pub(super) fn select(&self, buffer: &[u8]) -> Selection {
         let mut taken = None;
         let mut at = 0;

@@ -32,10 +32,11 @@ use crate::{
     metric_names,
 };
 
-/// Clients go first; on a busy machine a cleaner still gets a tenth of a thread's share.
+/// The cleaners' nice value. Clients have priority, but on a busy machine a cleaner still gets a tenth of a thread's
+/// share.
 const NICENESS: i32 = 10;
 
-/// The least that a cleaner's buffers are, whatever is configured.
+/// The minimum buffer size, regardless of the configuration.
 const BUFFER_MIN: u64 = 4096;
 /// No cleaner looks for work more often than this.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);

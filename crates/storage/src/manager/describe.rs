@@ -108,7 +108,7 @@ impl LogManager {
         sizes.collect()
     }
 
-    /// Shows how many directories are offline, and how full the others are.
+    /// Updates the metrics on offline directories and free space.
     pub(super) fn report_directories(&self) {
         metrics::gauge!(metric_names::OFFLINE_LOG_DIRECTORIES).set(self.unusable_directories() as f64);
         for home in &self.directories {
@@ -131,7 +131,7 @@ impl LogManager {
         }
     }
 
-    /// Shows how many bytes the logs of each directory have, which takes a look at every segment.
+    /// Updates the metrics on each directory's log size. This visits every segment.
     pub(super) fn report_sizes(&self) {
         let mut sizes = vec![0; self.directories.len()];
         let replicas = self.replicas.read();

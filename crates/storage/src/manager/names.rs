@@ -51,7 +51,7 @@ impl Suffix {
 pub(super) enum Entry {
     Partition(PartitionName),
     Suffixed(Suffix),
-    /// Not the log manager's: checkpoint and identity files, the metadata log, foreign things.
+    /// Anything that is not a partition directory: checkpoint and identity files, the metadata log and unknown entries.
     Other,
 }
 

@@ -21,7 +21,7 @@ use crate::{
     checkpoint::PartitionName, disk, error::StorageError, log::Log, log_config::LogConfig, partition_metadata,
 };
 
-/// Fewer logs than this are not worth a `syncfs`, which also waits for all that others have written to the file system.
+/// The minimum number of logs that justifies a `syncfs`, which also waits for all other writes to the file system.
 pub(super) const FEWEST_TOGETHER: usize = 128;
 
 /// A replica that the metadata has given to this broker.

@@ -24,7 +24,8 @@ pub(super) struct CachedMaxTimestamp {
 }
 
 impl Segment {
-    /// The largest timestamp of its records. Of a sealed segment one entry is read, once; an index may be megabytes.
+    /// The segment's largest timestamp. For a sealed segment, only one index entry is read, once, because an index may
+    /// be megabytes.
     pub(crate) fn newest(&self) -> Result<Newest, StorageError> {
         if let Some(indexes) = &*self.indexes.read() {
             return Ok(indexes.newest());

@@ -33,10 +33,10 @@ use crate::{
     segment::Segment,
 };
 
-/// How long a throttled cleaner sleeps at most before it looks whether it is to end.
+/// The longest that a throttled cleaner sleeps before it checks whether it must stop.
 const NAP: Duration = Duration::from_millis(100);
-/// How long a cleaner runs before it lets others. Niceness bounds its share of a processor, but Linux lets it finish a slice of
-/// milliseconds, and a record on its way to three replicas may wait for that at every hand-off. Shorter, and it starves.
+/// How long a cleaner runs before it yields. Niceness limits its CPU share, but Linux lets it finish a time slice of
+/// milliseconds, which could delay a replicated record at every hand-off. A shorter slice would starve the cleaner.
 const SLICE: Duration = Duration::from_micros(400);
 /// By producer: the epoch, and the last offset of its data.
 type LastOf = HashMap<ProducerId, (ProducerEpoch, Option<Offset>)>;
@@ -358,7 +358,7 @@ impl Cleaning<'_> {
         Ok(passed.pending)
     }
 
-    /// Puts the segment of `size` bytes that was written in the place of `old`, and frees those that nobody else has.
+    /// Replaces `old` with the new segment of `size` bytes, and frees the old segments that have no readers.
     fn replace(&self, old: Vec<Sealed>, size: u64) -> Result<(), CompactError> {
         let old: Vec<_> = old.into_iter().map(|sealed| sealed.segment).collect();
         let open = |segment: &Arc<Segment>| LargeFile::open(&segment.path(FileKind::Log));

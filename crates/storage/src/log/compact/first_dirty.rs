@@ -1,10 +1,9 @@
-//! How far a log is compacted, in memory and against what a checkpoint file says after a crash.
+//! A log's first dirty offset, and its protection against a stale checkpoint after a crash.
 //!
-//! The checkpoint is the log directory's, written every few seconds. A truncation below the cleaned part
-//! must not leave an offset there that the log outgrows again: what lies between would pass for clean
-//! after a crash, a tombstone in it would go, and what it deletes would come back. So a file in the log's
-//! own directory voids the checkpoint, durably, before the truncation, until a cleaning has come as far
-//! as any checkpoint may say.
+//! The log directory's checkpoint is written every few seconds. If the log is truncated below it and then grows past it
+//! again, the new records would count as clean after a crash. A tombstone among them could be removed, and the records
+//! that it deletes would reappear. So before the truncation, a file in the log's own directory durably invalidates the
+//! checkpoint. It stays until compaction has reached the highest offset that a checkpoint may contain.
 
 use std::{
     path::Path,
@@ -27,13 +26,13 @@ pub(in crate::log) struct FirstDirty {
 }
 
 impl FirstDirty {
-    /// Of the log in `dir`, before a checkpoint is heard.
+    /// Loads the state of the log in `dir`, before a checkpoint is applied.
     pub(in crate::log) fn open(dir: &Path) -> Result<Self, StorageError> {
         let path = dir.join(CLEANER_CHECKPOINT_VOID_FILE);
         let text = read_if_present(&path).map_err(StorageError::io("read", &path))?;
         let void = text.map(|text| {
             let offset = String::from_utf8_lossy(&text).trim().parse();
-            // What is not understood voids everything.
+            // A malformed file invalidates every checkpoint.
             Offset(offset.unwrap_or(i64::MAX))
         });
         Ok(Self {
@@ -48,7 +47,7 @@ impl FirstDirty {
             .map(Offset)
     }
 
-    /// Takes what a checkpoint says, unless it is void.
+    /// Applies a checkpointed offset, unless it has been invalidated.
     pub(super) fn restore(&self, offset: Offset) {
         if self.void.lock().is_none() {
             self.offset.store(offset.0, Ordering::Release);
@@ -78,7 +77,7 @@ impl FirstDirty {
         self.offset.store(offset.0, Ordering::Release);
         let mut void = self.void.lock();
         if void.is_some_and(|void| void <= offset) {
-            // Whatever a checkpoint says by now is true again.
+            // Every offset that a checkpoint may contain is valid again.
             disk::remove(&dir.join(CLEANER_CHECKPOINT_VOID_FILE))?;
             *void = None;
         }

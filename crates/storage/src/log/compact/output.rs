@@ -1,4 +1,4 @@
-//! The segment that a cleaning writes: batches, then indexes, under names that do not count yet.
+//! The output segment of a compaction. Its batches and then its indexes are written under temporary names.
 
 use std::{fs::File, io::IoSlice, path::PathBuf, time::Duration};
 
@@ -89,8 +89,8 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
-    /// Writes the rest and the indexes, and syncs it all; the segment's size. `modified_ms` is when the
-    /// batches were written first, by which retention goes where they have no timestamps.
+    /// Writes the remaining batches and the indexes, syncs them, and returns the segment's size. `modified_ms` is the
+    /// batches' original write time, which retention uses if they have no timestamps.
     pub(super) fn finish(
         mut self,
         modified_ms: i64,
