@@ -24,16 +24,16 @@ pub(super) struct Clock {
     began: Instant,
     stopped: Option<Instant>,
     /// The source of wall-clock time.
-    wall_clock: Arc<dyn WallClock>,
+    source: Arc<dyn WallClock>,
 }
 
 impl Clock {
     /// Creates a clock whose monotonic time starts now.
-    pub(super) fn start(wall_clock: Arc<dyn WallClock>) -> Self {
+    pub(super) fn start(source: Arc<dyn WallClock>) -> Self {
         Self {
             began: Instant::now(),
             stopped: None,
-            wall_clock,
+            source,
         }
     }
 
@@ -55,8 +55,8 @@ impl Clock {
         let shows = moment.saturating_duration_since(self.began);
         Now {
             instant_ms: u64::try_from(shows.as_millis()).unwrap_or(u64::MAX),
-            wall_ms: self.wall_clock.stamp_ms(),
-            deletion_ms: self.wall_clock.deletion_ms(),
+            wall_ms: self.source.stamp_ms(),
+            deletion_ms: self.source.deletion_ms(),
         }
     }
 
