@@ -576,8 +576,8 @@ fn offer_image(standing: &SessionState, images: &ImageStore, conversation: &Sess
     }
 }
 
-/// When the broker sent the heartbeat that `state` responds to. An older controller does not say, but its cluster has no ACLs or
-/// users either, so the arrival time is used.
+/// When the broker sent the heartbeat that `state` responds to. An older controller does not say. The arrival time is then used,
+/// which detects a lost controller but not a slow metadata stream.
 fn heartbeat_sent(state: &BrokerState, opened: Instant, arrived: Instant) -> Instant {
     let after = state.heartbeat_sent_after_ms.map(Duration::from_millis);
     after.map_or(arrived, |after| opened + after.min(arrived - opened))

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::contact::Contact;
-use self::freshness::Freshness;
+use self::freshness::{Freshness, revokes_access};
 use super::SessionTimings;
 
 /// The broker's image of the cluster. A clone is a handle to the same image.
@@ -134,7 +134,7 @@ impl ImageStore {
         self.stale_at.store(freshness.until().map(Arc::new));
     }
 
-    /// Whether a change of ACLs or users may have been committed more than a session timeout ago without being in effect here.
+    /// Whether a revocation of rights or credentials may have been committed more than a session timeout ago without being in effect here.
     pub(crate) fn is_stale(&self) -> bool {
         self.fresh_until().is_none()
     }
@@ -159,8 +159,8 @@ impl ImageStore {
         self.received.send_if_modified(|received| {
             let is_newer = image.offset >= received.offset;
             if is_newer {
-                let changes_access =
-                    image.acls != received.acls || image.scram_credentials != received.scram_credentials;
+                // The first ACLs and users must be in effect before any client is served.
+                let changes_access = self.current.load().offset.is_none() || revokes_access(received, image);
                 self.update_freshness(|freshness| freshness.on_received(image.offset, changes_access));
                 *received = Arc::clone(image);
             }

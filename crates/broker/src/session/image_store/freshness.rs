@@ -1,19 +1,42 @@
 //! Decides how long the broker may rely on its ACLs and users.
 //!
 //! A heartbeat response has the controller's committed offset, which covers every change made before the heartbeat was sent. It
-//! counts once the ACLs and users at that offset are in effect. Other metadata only has to be received: creating thousands of
-//! replicas can take longer than the session timeout, and does not affect access.
+//! counts once the revocations up to that offset are in effect. Other metadata, including new users and grants, only has to be
+//! received, because creating thousands of replicas can take longer than the session timeout.
 
 use std::collections::VecDeque;
 
+use metadata::ClusterImage;
 use protocol::Offset;
+use security::acl::Permission;
 use tokio::time::Instant;
+
+/// Above this many ACLs, any change of them counts as a revocation. Comparing them one by one would delay the session.
+const MAX_COMPARED_ACLS: usize = 10_000;
+
+/// Whether `new` removes or changes a credential, removes an ACL, or adds a DENY.
+pub(super) fn revokes_access(old: &ClusterImage, new: &ClusterImage) -> bool {
+    let (old_users, new_users) = (&old.scram_credentials, &new.scram_credentials);
+    let loses_credential = !old_users.ptr_eq(new_users)
+        && old_users
+            .iter()
+            .any(|(user, credential)| new_users.get(user) != Some(credential));
+    let loses_right = || {
+        old.acls.len().max(new.acls.len()) > MAX_COMPARED_ACLS
+            || old.acls.iter().any(|acl| !new.acls.contains(&acl))
+            || new
+                .acls
+                .iter()
+                .any(|acl| acl.permission == Permission::Deny && !old.acls.contains(&acl))
+    };
+    loses_credential || (old.acls != new.acls && loses_right())
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Freshness {
     received: Option<Offset>,
     applied: Option<Offset>,
-    /// The offset of the last received image that changed ACLs or users.
+    /// The offset of the last received image that revoked access.
     access_changed: Option<Offset>,
     /// Responses that do not count yet, oldest first. Expired ones are dropped, which bounds the queue.
     pending: VecDeque<(Offset, Instant)>,
@@ -68,6 +91,34 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn a_grant_is_not_a_revocation() {
+        use security::acl::{AclBinding, Operation, PatternType, ResourceType};
+
+        let image = |permissions: &[Permission]| {
+            let mut image = ClusterImage::default();
+            for &permission in permissions {
+                image.acls.insert(&AclBinding {
+                    resource_type: ResourceType::Topic,
+                    pattern_type: PatternType::Literal,
+                    resource_name: "orders".to_owned(),
+                    principal: security::Principal::user("alice"),
+                    host: "*".to_owned(),
+                    operation: Operation::Read,
+                    permission,
+                });
+            }
+            image
+        };
+        let (none, allowed) = (image(&[]), image(&[Permission::Allow]));
+        assert!(!revokes_access(&none, &allowed));
+        assert!(revokes_access(&allowed, &none));
+        assert!(revokes_access(
+            &allowed,
+            &image(&[Permission::Allow, Permission::Deny])
+        ));
+    }
 
     #[test]
     fn a_response_counts_once_the_access_rules_at_its_offset_are_in_effect() {
