@@ -136,6 +136,11 @@ impl Layers {
                 secrets.insert(key.clone(), Secret::new(secret));
             }
         }
+        // An operator who sets this expects ACLs to be enforced.
+        let default_rule = "allow.everyone.if.no.acl.found";
+        let without_authorizer = (values.contains_key(default_rule)
+            && !values.contains_key("authorizer.class.name"))
+        .then(|| format!("{default_rule} (authorizer.class.name is not set)"));
         let node = NodeDefaults::new(values.clone());
         CleanerSettings::resolve(&ClusterImage::default(), &node).check()?;
         Ok(Properties {
@@ -144,6 +149,7 @@ impl Layers {
             without_effect: absent
                 .into_keys()
                 .chain(of_no_listener)
+                .chain(without_authorizer)
                 .collect::<BTreeSet<_>>()
                 .into_iter()
                 .collect(),
