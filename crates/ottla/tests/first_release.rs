@@ -229,11 +229,11 @@ fn data_of_the_first_release_opens_whole() {
         "{said}"
     );
     cluster.ask(&["features", "upgrade"]);
-    assert_eq!(finalized(&cluster), 3);
+    assert_eq!(finalized(&cluster), 4);
     cluster.stop();
 
     let mut cluster = Cluster::start(dir.path());
-    assert_eq!(finalized(&cluster), 3);
+    assert_eq!(finalized(&cluster), 4);
     check_records(&cluster);
     check_settings_and_groups(&cluster);
     let (_newcomer, replaced) = replace_founder(&cluster, dir.path());

@@ -13,6 +13,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 1 | commit b4c8e7f |
 /// | 2 | numbered entries (`MetadataEntry.sequence`), the quorum's lineage (`ClusterRecord.lineage_id`), an empty `cleanup.policy` |
 /// | 3 | records for ACLs, SCRAM credentials and client quotas; partition reassignments |
+/// | 4 | recovery of a partition with an empty log on another broker (`PartitionRecord.log_reset_epoch`) |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which a claim's entries are numbered and the log has a lineage.
@@ -25,8 +26,12 @@ pub const ACCESS_CONTROL: i16 = 3;
 /// must have a record while a partition is being reassigned.
 pub const REASSIGNMENT: i16 = 3;
 
+/// The level of `metadata.version` that lets a partition restart with an empty log on another broker. An older node's
+/// snapshot drops the record of that, and a returning broker would then delete the only copy of the old log.
+pub const LOG_RESET: i16 = 4;
+
 /// The level of `metadata.version` that new clusters start with.
-pub const NEWEST_METADATA_VERSION: i16 = ACCESS_CONTROL;
+pub const NEWEST_METADATA_VERSION: i16 = LOG_RESET;
 
 /// The feature that maps a group id with a negative hash to a partition of `__consumer_offsets`. Level 1 uses Kafka's
 /// mapping, and level 0 that of commit b4c8e7f. New clusters start at 1. A cluster that already has the topic keeps its

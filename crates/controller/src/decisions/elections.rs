@@ -3,7 +3,7 @@
 use metadata::{AssignmentOrigin, ClusterImage, configs::is_drained};
 use protocol::{
     BrokerId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
-    features::REASSIGNMENT,
+    features::LOG_RESET,
     grpc::v1::{
         ElectLeadersRequest, KafkaError, MetadataRecord, MoveReason, PartitionRecovery, PartitionRef,
         PartitionResult, RecoverPartitionsRequest,
@@ -123,8 +123,8 @@ fn recover(
         return Err(ElectionError::ReplicaRegistered(registered));
     }
     let level = view.image.metadata_version();
-    if level < REASSIGNMENT {
-        return Err(ReassignmentError::Level(level).into());
+    if level < LOG_RESET {
+        return Err(ElectionError::LogResetLevel(level));
     }
     let room = view.replica_limits.check(view.image, &[vec![leader]]);
     room.map_err(ReassignmentError::from)?;

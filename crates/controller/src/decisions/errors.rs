@@ -3,7 +3,7 @@
 use metadata::{ApplyError, configs::ConfigError};
 use protocol::{
     BrokerEpoch, BrokerId, DirectoryId, ErrorCode, InvalidTopicName, LeaderEpoch, PartitionEpoch, TopicName,
-    features::{ACCESS_CONTROL, REASSIGNMENT},
+    features::{ACCESS_CONTROL, LOG_RESET, REASSIGNMENT},
     grpc::v1::KafkaError,
 };
 
@@ -73,6 +73,12 @@ pub enum ElectionError {
          unregister {0}` and recover the partition again"
     )]
     ReplicaRegistered(BrokerId),
+    /// The cluster's `metadata.version` is too low for a recovery with an empty log.
+    #[error(
+        "a recovery with an empty log needs metadata.version {LOG_RESET}, and the cluster is at {0}: once every node runs \
+         this version, run `ottla features upgrade`"
+    )]
+    LogResetLevel(i16),
     /// The partition cannot get a replica on another broker.
     #[error(transparent)]
     Replacement(#[from] ReassignmentError),
@@ -452,6 +458,7 @@ impl KafkaCode for ElectionError {
             Self::NotNeeded => ErrorCode::ElectionNotNeeded,
             Self::PreferredNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
             Self::NoneAvailable | Self::ReplicaRegistered(_) => ErrorCode::EligibleLeadersNotAvailable,
+            Self::LogResetLevel(_) => ErrorCode::UnsupportedVersion,
             Self::Replacement(error) => error.code(),
             Self::ChangedSince { .. } => ErrorCode::InvalidUpdateVersion,
         }

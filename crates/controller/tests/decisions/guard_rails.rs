@@ -10,7 +10,9 @@ use metadata::{
 };
 use protocol::{
     CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE, TopicPartition,
-    features::{ACCESS_CONTROL, METADATA_VERSION, REASSIGNMENT, SUPPORTED, Supported, TRANSACTION_VERSION},
+    features::{
+        ACCESS_CONTROL, LOG_RESET, METADATA_VERSION, REASSIGNMENT, SUPPORTED, Supported, TRANSACTION_VERSION,
+    },
     grpc::v1::{
         AlterClientQuota, AlterClientQuotasRequest, AlterConfig, AlterConfigsRequest, AlterConfigsResource,
         AlterQuotaValue, ConfigEntry, ConfigOp, ConfigResourceType, CreateTopicsRequest, DeleteTopicsRequest,
@@ -293,8 +295,9 @@ fn other_brokers_take_over_a_partition_only_when_its_brokers_are_all_unregistere
         let outcome = decisions::unregister(cluster.view(), b(id)).expect("registered");
         cluster.commit(outcome);
     }
-    assert_eq!(recover(&mut cluster, tp, 3), ErrorCode::UnsupportedVersion);
     cluster.finalize(REASSIGNMENT);
+    assert_eq!(recover(&mut cluster, tp, 3), ErrorCode::UnsupportedVersion);
+    cluster.finalize(LOG_RESET);
     assert_eq!(recover(&mut cluster, tp, 4), rejected, "4 is fenced");
     assert!(cluster.image.log_resets.is_empty());
     assert_eq!(recover(&mut cluster, tp, 3), ErrorCode::None);

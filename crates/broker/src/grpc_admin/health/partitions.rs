@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::configs::min_insync_replicas;
 use metadata::{ClusterImage, PartitionRegistration, Topic};
 use protocol::BrokerId;
-use protocol::features::REASSIGNMENT;
+use protocol::features::LOG_RESET;
 use protocol::grpc::v1::{HealthLevel, HealthProblem, IsrShortfall};
 
 use super::causes::{Cause, Causes};
@@ -45,7 +45,7 @@ impl PartitionProblemKind {
             precondition.push_str(
                 " If no replica's broker is running, first run `ottla brokers unregister ID` for each one that is still registered",
             );
-            if image.metadata_version() < REASSIGNMENT {
+            if image.metadata_version() < LOG_RESET {
                 precondition.push_str(", and `ottla features upgrade`");
             }
             precondition.push('.');
