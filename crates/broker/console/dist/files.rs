@@ -1,16 +1,16 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-DFMPYMN2.js",
+        path: "console/app-52EA6RRH.js",
         media_type: "text/javascript; charset=utf-8",
         caching: Caching::Forever,
-        content: include_bytes!("app-DFMPYMN2.js"),
+        content: include_bytes!("app-52EA6RRH.js"),
     },
     ConsoleFile {
-        path: "console/chunk-FDTFSI6J.js",
+        path: "console/chunk-HWWYCJTM.js",
         media_type: "text/javascript; charset=utf-8",
         caching: Caching::Forever,
-        content: include_bytes!("chunk-FDTFSI6J.js"),
+        content: include_bytes!("chunk-HWWYCJTM.js"),
     },
     ConsoleFile {
         path: "console/icon.svg",
@@ -25,10 +25,10 @@
         content: include_bytes!("index.html"),
     },
     ConsoleFile {
-        path: "console/lag_chart-3V37VXJA.js",
+        path: "console/lag_chart-D7S7BLXM.js",
         media_type: "text/javascript; charset=utf-8",
         caching: Caching::Forever,
-        content: include_bytes!("lag_chart-3V37VXJA.js"),
+        content: include_bytes!("lag_chart-D7S7BLXM.js"),
     },
     ConsoleFile {
         path: "console/licences.txt",
