@@ -29,17 +29,17 @@ pub(crate) use history::LagHistory;
 use history::Measured;
 use unread::FirstUnread;
 
-/// Between two measurements.
+/// The interval between measurements.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Ends of a partition that are remembered at most. They reach back to when it was first seen: the older, the
-/// farther they are apart.
+/// The maximum number of end offset samples per partition. They cover the time since the partition was first seen, and
+/// older samples are further apart.
 const SAMPLES: usize = 60;
-/// A topic's name and a partition of it.
+/// A topic name and a partition index.
 type Place = (Arc<str>, i32);
 /// A partition and the offset committed for it, if any.
 type Position = (Place, Option<i64>);
 
-/// Measures until `stop`, and keeps `shown` to what was found.
+/// Measures lag until `stop` is cancelled, and publishes each result to `shown`.
 pub(crate) async fn measure(broker: Arc<BrokerContext>, shown: TransientSeries, stop: CancellationToken) {
     let mut clock = tokio::time::interval(INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -79,7 +79,7 @@ pub(crate) async fn measure(broker: Arc<BrokerContext>, shown: TransientSeries, 
     }
 }
 
-/// Where the group is in each partition that it has committed for or is assigned.
+/// The group's position in each partition that it has committed for or is assigned.
 fn positions(group: &GroupLag) -> impl Iterator<Item = Position> + '_ {
     let committed = group.offsets.iter();
     let committed =
@@ -97,7 +97,7 @@ fn unread_positions(found: &[GroupLag], assigned: &AssignedAt) -> BTreeSet<Posit
 fn report_groups(found: &[GroupLag]) {
     let members: usize = found.iter().map(|group| group.members).sum();
     metrics::gauge!(metric_names::GROUP_MEMBERS).set(members as f64);
-    // All of them, so that one that no group is in any more shows zero.
+    // Reports every state, so that a state without groups shows zero.
     for state in GROUP_STATES {
         let count = found.iter().filter(|group| group.state == state).count();
         metrics::gauge!(metric_names::GROUPS, "state" => state).set(count as f64);
@@ -186,7 +186,7 @@ fn render(measured: &[Measured]) -> String {
     text
 }
 
-/// How far one group is behind on one partition.
+/// The lag of one group on one partition.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Lag {
     /// Offsets up to the end, with or without a record.
@@ -196,18 +196,18 @@ struct Lag {
     behind: Duration,
 }
 
-/// Where partitions ended, and when.
+/// Timestamped samples of each partition's end offset.
 #[derive(Debug, Default)]
 struct Ends(BTreeMap<Place, VecDeque<(Instant, i64)>>);
 
 impl Ends {
-    /// Takes a measurement of these places. Others are forgotten: nobody has committed for them any more.
-    /// One whose leader did not answer keeps what is known of it, and its lag grows older meanwhile.
+    /// Records the end offsets of `places`, and drops all other partitions because no group uses them any more. A
+    /// partition whose leader did not respond keeps its samples, so its lag in seconds keeps growing.
     fn take(&mut self, now: Instant, places: &BTreeSet<Place>, ends: BTreeMap<Place, i64>) {
         self.0.retain(|place, _| places.contains(place));
         for (place, end) in ends {
             let samples = self.0.entry(place).or_default();
-            // A topic deleted and created again begins anew.
+            // A lower end offset means that the topic was recreated.
             if samples.back().is_some_and(|&(_, last)| end < last) {
                 samples.clear();
             }
@@ -218,8 +218,8 @@ impl Ends {
         }
     }
 
-    /// Records between `committed` and the end, and how long ago the first of them was written, as far
-    /// as the samples tell; never more than they reach back. `None`: the end is not known.
+    /// The number of records from `committed` to the end, and the estimated age of the first one. The age never exceeds
+    /// that of the oldest sample. Returns `None` if the end offset is unknown.
     fn lag(&self, place: &Place, committed: i64, now: Instant) -> Option<Lag> {
         let samples = self.0.get(place)?;
         let &(_, end) = samples.back()?;
@@ -234,7 +234,7 @@ impl Ends {
         let passed = samples.partition_point(|&(_, end)| end <= committed);
         let &(after, later_end) = samples.get(passed)?;
         let wrote = match passed.checked_sub(1).and_then(|at| samples.get(at)) {
-            // Between two samples, records are taken to have come evenly.
+            // Assumes a constant append rate between two samples.
             Some(&(before, end)) => {
                 let share = (committed - end) as f64 / (later_end - end) as f64;
                 before + (after - before).mul_f64(share)
@@ -249,8 +249,8 @@ impl Ends {
     }
 }
 
-/// Drops the sample that is missed least: whose neighbours are closest to each other, measured by its age.
-/// Never the oldest or the newest.
+/// Drops the least useful sample: the one whose neighbours are closest together relative to its age. The oldest and
+/// newest samples are always kept.
 fn thin_out(samples: &mut VecDeque<(Instant, i64)>, now: Instant) {
     let missed = |at: usize| {
         let gap = samples[at + 1].0 - samples[at - 1].0;
@@ -317,14 +317,14 @@ mod tests {
         ends.take(now, &places, BTreeMap::from([(place.clone(), 900)]));
         let lag = ends.lag(&place, 100, now).expect("known");
         assert_eq!((lag.records, lag.behind), (800, INTERVAL * 5), "it goes on");
-        // Nobody reads it any more.
+        // No group reads the partition any more.
         ends.take(now, &BTreeSet::new(), BTreeMap::new());
         assert_eq!(ends.lag(&place, 100, now), None);
     }
 
     #[test]
     fn a_long_lag_is_seen_with_few_samples() {
-        /// A day of them.
+        /// One day of measurements.
         const ROUNDS: i64 = 24 * 360;
         let (mut ends, place, start) = sampled(&[0]);
         let places = BTreeSet::from([place.clone()]);
@@ -338,7 +338,7 @@ mod tests {
             let lag = ends.lag(&place, ROUNDS - rounds, now).expect("known");
             let expected = INTERVAL.as_secs_f64() * rounds as f64;
             let error = (lag.behind.as_secs_f64() - expected).abs();
-            // One record came in each round, so that what lies between two samples is no guess.
+            // Each round appended one record, so the interpolation is exact.
             assert!(error < 0.001, "{rounds} rounds: {error} s");
         }
         let samples = ends.0.get_mut(&place).expect("known").make_contiguous();
@@ -380,7 +380,7 @@ ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
         unread.plan(now, all, &BTreeMap::new(), &BTreeMap::new());
         let page = |found| render(&measured(found, &ends, &AssignedAt::default(), &unread, now));
         assert_eq!(page(&found), shown);
-        // The group has died, or is another broker's by now.
+        // The group was deleted, or has moved to another coordinator.
         assert!(!page(&found[1..]).contains("group=\"g\""));
         assert_eq!(page(&[]), "");
     }

@@ -13,26 +13,26 @@ use tokio::time::Instant;
 
 use super::{INTERVAL, Lag, Place};
 
-/// Between two samples that are kept.
+/// The interval between retained samples.
 const APART: Duration = Duration::from_secs(30);
-/// Samples that are kept: an hour of them.
+/// The number of retained samples, which covers one hour.
 const SAMPLES: usize = 120;
-/// How far back a trend is looked for.
+/// The window over which the trend is computed.
 const RECENT: Duration = Duration::from_secs(300);
-/// For how long a committed offset stands still until its reader counts as stuck.
+/// A consumer counts as stuck if records have waited this long at an unchanged committed offset.
 const STUCK: Duration = Duration::from_secs(180);
 /// A group that is at most this far behind is keeping up: clients commit every five seconds by default, and the lag in
 /// seconds is an estimate.
 const KEEPING_UP: Duration = Duration::from_secs(15);
 /// How long a group counts as keeping up afterwards, so that it may commit rarely.
 const COMMIT_PAUSE: Duration = Duration::from_secs(60);
-/// What must change of a lag to count: this part of it, and so many records.
+/// The change in lag must exceed both this fraction of the lag and this number of records to count as a trend.
 const NOTABLE: (f64, f64) = (0.1, 10.0);
 
-/// What was measured of one group.
+/// One measurement of a group.
 pub(super) struct Measured {
     pub(super) group: String,
-    /// What is committed, and how far that is behind.
+    /// The committed offset and the lag of each partition.
     pub(super) places: Vec<(Place, Option<i64>, Lag)>,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct LagHistory(Arc<Mutex<BTreeMap<String, GroupHistory>>>);
 /// The lag history of one group.
 #[derive(Debug, Default)]
 struct GroupHistory {
-    /// The last one is the newest, and replaced until it is [`APART`] from the one before.
+    /// Oldest first. The newest sample is replaced until it is [`APART`] from the one before it.
     samples: VecDeque<Sample>,
     places: BTreeMap<Place, PartitionProgress>,
     /// The last measurement at which the group was [`KEEPING_UP`].
@@ -63,7 +63,7 @@ struct Sample {
 #[derive(Clone, Copy, Debug)]
 struct PartitionProgress {
     committed: Option<i64>,
-    /// Since when it is that.
+    /// When the committed offset last changed.
     since: Instant,
     /// Since when records have been waiting at this committed offset.
     waiting_since: Option<Instant>,
@@ -71,7 +71,7 @@ struct PartitionProgress {
 }
 
 impl LagHistory {
-    /// Takes a measurement of all groups that this broker coordinates. Others are forgotten.
+    /// Records a measurement of all groups that this broker coordinates, and drops all other groups.
     pub(super) fn take(&self, now: Instant, now_ms: i64, measured: Vec<Measured>) {
         let mut before = std::mem::take(&mut *self.0.lock());
         let courses = measured.into_iter().map(|Measured { group, places }| {
@@ -79,12 +79,12 @@ impl LagHistory {
             course.take(now, now_ms, places);
             (group, course)
         });
-        // Nobody reads meanwhile what is half done: a question that comes now waits for the next line.
+        // The update runs without the lock. Until it is stored, readers find the map empty.
         let courses = courses.collect();
         *self.0.lock() = courses;
     }
 
-    /// What is known of a group; `None`: it was not measured yet.
+    /// The lag history of a group, or `None` if it has not been measured yet.
     pub(crate) fn of(&self, group: &str) -> Option<DescribeGroupLagResponse> {
         let courses = self.0.lock();
         let course = courses.get(group)?;
@@ -208,7 +208,7 @@ mod tests {
 
     const ROUND: Duration = Duration::from_secs(10);
 
-    /// A group whose lag and committed offset are these, one measurement after the other.
+    /// The history of a group with these pairs of lag and committed offset, one pair per measurement.
     fn course(rounds: impl IntoIterator<Item = (i64, i64)>) -> LagHistory {
         let rounds = rounds.into_iter();
         history(rounds.map(|(records, committed)| (lag(records, records), committed)))

@@ -28,17 +28,17 @@ use crate::service::{ForwardingPolicy, Service};
 use causes::Causes;
 use partitions::{PartitionProblemKind, PartitionProblems};
 
-/// How long brokers and controllers have to answer: whoever is slower is part of the picture.
+/// The timeout for responses from brokers and controllers. A node that is slower is reported as a problem.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Problems that are told; their numbers are whole.
+/// The maximum number of problems listed. The counts still include all of them.
 const MOST_PROBLEMS: usize = 100;
-/// Which part of a disk is free where it is time to act, and where it is late.
+/// The fractions of free disk space below which a disk is reported as a warning and as critical.
 const LITTLE_ROOM: (f64, f64) = (0.1, 0.05);
-/// What helps a full disk.
+/// The advice for a full disk.
 const MAKE_ROOM: &str = "Lower `retention.ms` or `retention.bytes` of large topics, delete unused topics, or add disks or \
                          brokers. Deleted data frees its space after `file.delete.delay.ms`, or at once if the disk is full.";
 
-/// The log directories of brokers, or why they are not known.
+/// Each broker's log directories, or the reason why they are unknown.
 type Disks = Vec<(BrokerId, Result<Vec<BrokerLogDirectory>, String>)>;
 
 pub(super) async fn describe(service: &Service) -> Result<DescribeHealthResponse, Status> {
@@ -81,7 +81,7 @@ async fn look(service: &Service) -> Result<DescribeHealthResponse, Status> {
     Ok(seen.judge())
 }
 
-/// What was found.
+/// The observations from which the health report is computed.
 struct Seen<'a> {
     image: &'a ClusterImage,
     controller: Option<BrokerId>,
@@ -108,7 +108,7 @@ fn problem(
     }
 }
 
-/// The first of several things, and how many more there are.
+/// Lists the first few items, followed by the number of remaining ones.
 fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
     const NAMED: usize = 8;
     let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
@@ -119,7 +119,7 @@ fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
     text
 }
 
-/// `broker 1`, `brokers 1, 2`.
+/// Formats a noun with its items, such as `broker 1` or `brokers 1, 2`.
 fn named(noun: &str, items: impl IntoIterator<Item = impl ToString, IntoIter: ExactSizeIterator>) -> String {
     let items = items.into_iter();
     let plural = if items.len() == 1 { "" } else { "s" };
@@ -205,7 +205,7 @@ impl Seen<'_> {
                 }
             }
         }
-        // Stable: what is of the same level stays in the order above.
+        // The sort is stable, so problems of the same level keep the order above.
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.level));
         let count = |trouble| found.counts.get(&trouble).copied().unwrap_or_default();
         let directories = self
@@ -313,7 +313,7 @@ fn of_disk(id: BrokerId, directory: &BrokerLogDirectory) -> Option<HealthProblem
     })
 }
 
-/// The worst first, in one sentence.
+/// A short summary that begins with the worst problem.
 fn summary(health: &DescribeHealthResponse) -> String {
     let count =
         |count: u32, one: &str, many: &str| format!("{count} {}", if count == 1 { one } else { many });

@@ -14,10 +14,10 @@ use tonic::Status;
 use super::Verifier;
 use crate::session::ImageStore;
 
-/// Bounds the signature checks of one stream.
+/// The minimum re-authentication interval, which limits the signature checks per stream.
 const MIN_REAUTH: Duration = Duration::from_millis(100);
 
-/// What a login rests on.
+/// The credentials on which a login is based.
 #[derive(Debug)]
 pub(super) enum Evidence {
     Password {

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use security::quota::Windows;
 
-/// However often an address has failed, it is answered within this. Clients wait for longer than that.
+/// The cap on the growing delay, however often an address has failed. Client timeouts are longer than this.
 const LONGEST: Duration = Duration::from_secs(5);
-/// Addresses that are remembered. Beyond, each failure counts as the first one.
+/// The maximum number of tracked addresses. At this limit, every failure is treated as a first failure.
 const ADDRESSES: usize = 10_000;
 
 /// Recent failed logins by source address.
@@ -17,7 +17,8 @@ const ADDRESSES: usize = 10_000;
 pub(super) struct Failures(Mutex<HashMap<IpAddr, Windows>>);
 
 impl Failures {
-    /// Notes a failure. Its answer comes after `delay`, and after as much again for each one before it.
+    /// Records a failure and returns how long to delay its response: `delay` for each recent failure of this address,
+    /// including this one.
     pub(super) fn note(&self, address: IpAddr, delay: Duration, now: Instant) -> Duration {
         let mut by_address = self.0.lock();
         if by_address.len() >= ADDRESSES {

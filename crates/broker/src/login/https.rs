@@ -16,10 +16,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// From the connection to the last byte.
+/// The timeout for the whole fetch, from connecting to the last byte.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Why a page did not come.
+/// Why a page could not be fetched.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FetchError {
     #[error("no answer within {PATIENCE:?}")]
@@ -45,7 +45,7 @@ pub(super) struct HttpsUrl {
 }
 
 impl HttpsUrl {
-    /// `None` where it is another kind of address.
+    /// Returns `None` if `url` is not a valid HTTPS URL.
     pub(super) fn parse(url: &str) -> Option<Self> {
         let uri: Uri = url.parse().ok()?;
         if uri.scheme_str() != Some("https") {
@@ -58,7 +58,7 @@ impl HttpsUrl {
         })
     }
 
-    /// An IPv6 address without its brackets.
+    /// The host, without the brackets of an IPv6 address.
     fn bare_host(&self) -> &str {
         self.host.trim_start_matches('[').trim_end_matches(']')
     }
@@ -79,7 +79,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// Fetches a page of at most `most` bytes. Redirections are not followed: keys are where they are said to be.
+/// Fetches a page of at most `most` bytes. Redirects are not followed, so that keys come only from the configured URL.
 pub(super) async fn get(url: &HttpsUrl, roots: RootCertStore, most: usize) -> Result<Bytes, FetchError> {
     timeout(PATIENCE, fetch(url, roots, most))
         .await
@@ -96,7 +96,7 @@ async fn fetch(url: &HttpsUrl, roots: RootCertStore, most: usize) -> Result<Byte
     let stream = TcpStream::connect((url.bare_host(), url.port)).await?;
     let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // It ends with its sender.
+    // The task ends when `sender` is dropped.
     tokio::spawn(connection);
     let request = Request::get(&url.path)
         .header(header::HOST, format!("{}:{}", url.host, url.port))
@@ -122,7 +122,8 @@ mod tests {
 
     use super::*;
 
-    /// Answers one request on this machine with `answer`; gives its address, and whom to trust.
+    /// Starts a local server that responds to one request with `answer`. Returns its URL and the root certificate to
+    /// trust.
     async fn serve(answer: &'static str) -> (HttpsUrl, RootCertStore) {
         let names = vec!["localhost".to_owned()];
         let CertifiedKey { cert, signing_key } = generate_simple_self_signed(names).expect("a certificate");

@@ -13,13 +13,14 @@ use tracing::{info, warn};
 
 use super::https::{self, FetchError, HttpsUrl};
 
-/// Tokens that name an unknown key have the keys read again, but not more often than this: anybody can make such tokens.
+/// The minimum interval between reloads triggered by tokens with an unknown key. It is needed because anybody can
+/// create such tokens.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// The shortest time between two refreshes.
 const MIN_REFRESH: Duration = Duration::from_secs(1);
 /// The longest time until a failed refresh is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
-/// The largest key set: providers' have a few keys.
+/// The maximum size of a key set. Providers publish only a few keys.
 const MOST_BYTES: usize = 1 << 20;
 
 /// The keys for verifying tokens could not be loaded. Without them the listener cannot tell valid tokens from invalid
@@ -44,7 +45,7 @@ enum NoKeys {
     Invalid(#[from] InvalidKeys),
 }
 
-/// The keys, from where they are published.
+/// The identity provider's keys, loaded from a file or an HTTPS URL.
 #[derive(Debug)]
 pub(super) struct ProviderKeys {
     read: watch::Receiver<Read>,
@@ -73,8 +74,8 @@ impl Read {
 }
 
 impl ProviderKeys {
-    /// A file is read at once. A provider in the network may be away when a broker starts: until it is there, no token
-    /// is taken.
+    /// Reads a key file immediately. An HTTPS provider may be down when the broker starts; all tokens are then rejected
+    /// until its keys have been fetched.
     pub(super) fn new(settings: &OAuthBearerSettings) -> Result<Self, KeysMissing> {
         let url = settings.jwks_url.clone();
         let begin = || {
@@ -126,7 +127,7 @@ impl ProviderKeys {
         Arc::clone(&self.read.borrow().keys)
     }
 
-    /// The keys after another read, unless the last one was a moment ago.
+    /// Reloads the keys and returns them. The reload is skipped if the last attempt was recent.
     pub(super) async fn newest(&self) -> Arc<KeySet> {
         let mut read = self.read.clone();
         let is_recent = read.borrow_and_update().is_recent();

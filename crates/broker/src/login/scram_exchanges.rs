@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 /// How long a client may take for its proof.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Anybody can begin an exchange. Beyond this number, the oldest is dropped.
+/// The maximum number of pending exchanges, since anybody can begin one. At this limit, the oldest is dropped.
 const CAPACITY: usize = 4096;
 
 /// Exchanges by id. The high half of an id orders them by age, and the low half is random.

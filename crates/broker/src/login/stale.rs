@@ -61,7 +61,7 @@ pub(super) fn unverifiable_login(images: &ImageStore) -> Status {
     })
 }
 
-/// The check for one listener.
+/// Rejects requests on one listener while the metadata that they depend on is stale.
 #[derive(Clone, Debug)]
 pub(crate) struct StaleGuard {
     images: ImageStore,
@@ -70,7 +70,7 @@ pub(crate) struct StaleGuard {
 }
 
 impl StaleGuard {
-    /// `verifier`: the listener's, if it has SASL.
+    /// Creates the guard for a listener. `verifier` is the listener's verifier if it uses SASL.
     pub(crate) fn new(broker: &BrokerContext, verifier: Option<&Verifier>) -> Self {
         Self {
             images: broker.images.clone(),

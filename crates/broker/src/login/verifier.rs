@@ -15,7 +15,7 @@ use super::failures::Failures;
 use super::provider_keys::{KeysMissing, ProviderKeys};
 use crate::session::ImageStore;
 
-/// Characters of a nonce: more than 128 bits of chance.
+/// The length of a nonce in characters, which gives more than 128 random bits.
 const NONCE: usize = 24;
 
 /// Verifies credentials for one listener.
@@ -25,12 +25,13 @@ pub(crate) struct Verifier {
     images: ImageStore,
     keys: Option<ProviderKeys>,
     failures: Failures,
-    /// Hashing a password occupies a core for milliseconds: a crowd of clients that log in leaves one to the others.
+    /// Limits concurrent password hashing to half of the cores. A hash takes milliseconds, and a burst of logins must
+    /// not starve other clients.
     hashing: Semaphore,
 }
 
 impl Verifier {
-    /// Fails where tokens are to be taken and no key can tell good ones.
+    /// Fails if OAUTHBEARER is configured and its key URL is invalid or its key file is unusable.
     pub(crate) fn new(settings: SaslSettings, images: ImageStore) -> Result<Self, KeysMissing> {
         let keys = settings.oauth.as_ref().map(ProviderKeys::new).transpose()?;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -51,7 +52,7 @@ impl Verifier {
         &self.images
     }
 
-    /// Waits for as long as a refusal takes: guessing has to be slow, whatever was wrong.
+    /// Delays the response to a failed login, whatever the cause, to slow down guessing.
     pub(crate) async fn delay_refusal(&self, address: IpAddr) {
         let delay = self.settings.failure_delay;
         sleep(self.failures.note(address, delay, Instant::now())).await;
@@ -91,7 +92,7 @@ impl Verifier {
             .expect("checking a password does not panic")
     }
 
-    /// What a token proves.
+    /// Verifies a token and returns its claims.
     pub(crate) async fn check_token(&self, token: &Secret) -> Result<Token, TokenError> {
         let (Some(keys), Some(settings)) = (&self.keys, &self.settings.oauth) else {
             return Err(TokenError::UnknownKey(None));
@@ -121,7 +122,7 @@ fn since_epoch() -> Duration {
         .unwrap_or_default()
 }
 
-/// A text that was never used before.
+/// Returns a new random nonce.
 pub(super) fn nonce() -> String {
     let letters = rand::rng().sample_iter(Alphanumeric);
     letters.take(NONCE).map(char::from).collect()

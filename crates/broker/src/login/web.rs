@@ -29,12 +29,12 @@ use super::{Verifier, interrupt};
 use crate::complaints::LogRateLimiter;
 use crate::metric_names;
 
-/// What programs ask that look after a broker, not into it: open to everybody.
+/// The paths of health probes, which need no authentication.
 const OPEN: [&str; 3] = ["/livez", "/readyz", "/grpc.health.v1.Health/"];
-/// Passwords that are remembered; beyond, all are checked anew.
+/// The maximum number of cached passwords. At this limit, the cache is cleared.
 const REMEMBERED: usize = 10_000;
 
-/// Serves `router` to those who say who they are. What answers them finds their [`Principal`] with the request.
+/// Requires authentication for `router`. Handlers find the caller's [`Principal`] in the request's extensions.
 pub(crate) fn authenticated(router: Router, verifier: Arc<Verifier>) -> Router {
     let door = Arc::new(HttpAuthenticator {
         passwords: PasswordCache::new(),
@@ -317,7 +317,7 @@ struct PasswordCache {
 
 #[derive(Debug, Default)]
 struct Known {
-    /// What they were checked against.
+    /// The cluster's credentials against which the cached passwords were verified.
     against: ScramCredentials,
     users: HashMap<[u8; 32], Principal>,
 }

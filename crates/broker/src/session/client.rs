@@ -1,4 +1,4 @@
-//! Keeps a session open with whoever is the active controller.
+//! Keeps a session open with the active controller.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ use super::{ImageConsumer, ImageStore, Introduction, MetadataStore, SessionStatu
 use crate::controller_client::{ActiveController, ControllerLocator, LocateError};
 use crate::identity::NodeIdentity;
 
-/// The largest message from a controller: a snapshot's entries stay well below.
+/// The maximum size of a message from a controller. A snapshot's entries are much smaller.
 const MAX_MESSAGE_BYTES: usize = 16 << 20;
 /// The capacity of the queue of messages to the controller. A controller that reads none of them also sends no
 /// responses, so the session times out.
@@ -95,19 +95,19 @@ impl SessionHandle {
     }
 }
 
-/// What a session is opened with.
+/// The inputs for starting a session.
 pub struct SessionParts {
-    /// Who this node is.
+    /// This node's identity.
     pub identity: Arc<NodeIdentity>,
     /// The registration data for the controller.
     pub introduction: Introduction,
     /// The session's intervals and timeouts.
     pub timings: SessionTimings,
-    /// Where the controllers are.
+    /// Finds the active controller.
     pub locator: ControllerLocator,
     /// Where images are published once they are applied.
     pub images: ImageStore,
-    /// Who applies them.
+    /// Applies images to the replicas.
     pub consumer: Arc<dyn ImageConsumer>,
     /// Where the epoch of each registration is published.
     pub broker_epoch: watch::Sender<Option<BrokerEpoch>>,
@@ -177,7 +177,7 @@ struct Client {
 /// How an attempt at a session ended.
 enum Attempt {
     Stopped,
-    /// `after_registration`: the controller was reached; the next attempt need not wait long.
+    /// The session ended. If `after_registration` is set, the controller was reached and the retry backoff is reset.
     Ended {
         end: SessionEnd,
         after_registration: bool,

@@ -17,27 +17,27 @@ const OTHER_ENTRY: &str = "the quorum's metadata ends earlier or has other entri
 /// Why this broker cannot join the cluster. Retrying does not help; an operator must intervene.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SessionRefused {
-    /// The controller refuses the broker.
+    /// The controller rejects the broker.
     #[error("the controller refuses this broker: {0}")]
     ByController(String),
-    /// The quorum is another cluster's.
+    /// The quorum belongs to another cluster.
     #[error("the quorum belongs to cluster {quorum}; this broker's directories belong to cluster {own}")]
     OtherCluster {
-        /// The quorum's cluster.
+        /// The quorum's cluster id.
         quorum: ClusterId,
-        /// The broker's.
+        /// The broker's cluster id.
         own: ClusterId,
     },
-    /// The quorum does not have what this broker has applied.
+    /// The quorum lacks metadata that this broker has applied.
     #[error(transparent)]
     ForeignMetadata(#[from] ForeignMetadata),
     /// A recovery has replaced the quorum.
     #[error(transparent)]
     Replaced(#[from] ReplacedQuorum),
-    /// An entry of the metadata log that this version cannot fold into its image.
+    /// This version cannot apply an entry of the metadata log.
     #[error("the metadata log cannot be followed: {0}")]
     Entry(#[from] ApplyError),
-    /// A snapshot that this version cannot read.
+    /// This version cannot read a snapshot.
     #[error("the metadata snapshot cannot be read: {0}")]
     Snapshot(#[from] SnapshotError),
 }
@@ -45,9 +45,9 @@ pub enum SessionRefused {
 /// Why a session ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SessionEnd {
-    /// The controller is not active; perhaps it knows who is.
+    /// The controller is not active. It may name the active controller.
     NotActive(Option<ControllerAddress>),
-    /// A later controller exists.
+    /// The controller's epoch is lower than one that this broker has seen.
     OlderController {
         found: LeaderEpoch,
         highest: LeaderEpoch,
@@ -77,7 +77,7 @@ pub(super) enum Step {
     },
     /// The quorum has the metadata that an earlier run of this broker applied. The next session requests all of it.
     VouchedFor,
-    /// The image has moved on and contains what the broker must have seen.
+    /// The image has advanced and contains this session's registration.
     Image,
     /// The broker's state according to the controller.
     State(BrokerState),
@@ -91,9 +91,9 @@ pub(super) struct Memory {
     broker: BrokerId,
     /// The result of applying every committed entry received.
     pub(super) image: ClusterImage,
-    /// The highest controller epoch obeyed.
+    /// The highest controller epoch that the broker has accepted.
     pub(super) highest_epoch: LeaderEpoch,
-    /// What was applied, in this run and earlier ones.
+    /// The metadata applied in this run and earlier ones.
     pub(super) store: Arc<MetadataStore>,
     /// Whether the image continues the stored metadata. Nothing is published or applied until it does.
     is_trusted: bool,
@@ -110,8 +110,9 @@ impl Memory {
         }
     }
 
-    /// The last entry that this broker has, for the controller to find in its log. In a process without an image it
-    /// is the one that an earlier run has applied, and [`Step::VouchedFor`] follows: the image is asked for next.
+    /// The last entry that this broker has, which the controller looks up in its log. If the process has no image yet,
+    /// this is the last entry that an earlier run applied. [`Step::VouchedFor`] then follows, and the next session
+    /// requests the image.
     pub(super) fn last_entry(&self) -> Option<MetadataPosition> {
         MetadataPosition::of(&self.image).or_else(|| self.to_vouch_for())
     }
@@ -167,15 +168,14 @@ impl<'a> SessionProtocol<'a> {
         self.memory.is_trusted()
     }
 
-    /// The image as received, once it contains this session's registration: before, it describes an
-    /// earlier run.
+    /// The received image, once it contains this session's registration. Until then it describes an earlier run.
     pub(super) fn ready_image(&self) -> Option<(BrokerEpoch, &ClusterImage)> {
         let (epoch, catch_up_to) = self.registered?;
         let image = &self.memory.image;
         (image.offset >= Some(catch_up_to)).then_some((epoch, image))
     }
 
-    /// Takes the next message.
+    /// Handles the next message from the controller.
     pub(super) fn on_message(&mut self, message: ControllerMessage) -> Result<Step, SessionEnd> {
         let found = LeaderEpoch(message.controller_epoch);
         let highest = self.memory.highest_epoch;
@@ -210,7 +210,7 @@ impl<'a> SessionProtocol<'a> {
         }
     }
 
-    /// The controller does not have the entry that was presented to it.
+    /// The error for a controller that does not have the entry that this broker presented.
     fn foreign(&self, reason: String) -> SessionRefused {
         match self.memory.last_entry() {
             Some(known) => {
@@ -238,7 +238,7 @@ impl<'a> SessionProtocol<'a> {
             ),
             _ => None,
         };
-        // An image that came with an earlier session may do now.
+        // An image from an earlier session may already be ready, so validate it now.
         self.image_step()?;
         Ok(Step::Registered { epoch, cluster_id })
     }
@@ -316,7 +316,8 @@ impl<'a> SessionProtocol<'a> {
         Ok(Step::State(state))
     }
 
-    /// The first image that is to be applied is compared with what the directories remember.
+    /// Validates the image once it is ready. The first image to be applied is also compared with the metadata stored in
+    /// the log directories.
     fn image_step(&mut self) -> Result<Step, SessionEnd> {
         let Some((epoch, image)) = self.ready_image() else {
             return Ok(Step::Nothing);
@@ -442,7 +443,7 @@ mod tests {
         };
         assert!(is_foreign(&refused), "{refused:?}");
 
-        // One whose log begins later cannot say, and has grown beyond that entry's offset or not.
+        // A quorum whose log starts after that entry cannot check it, so the broker must reject the image itself.
         assert!(
             SessionProtocol::new(&mut memory)
                 .on_message(message(1, registered(4)))

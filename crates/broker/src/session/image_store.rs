@@ -1,4 +1,4 @@
-//! Where the broker keeps its current view of the cluster: read without waiting, awaited by offset.
+//! Holds the broker's current metadata image. Callers can read it without blocking, or wait for an offset.
 
 mod contact;
 mod freshness;
@@ -16,10 +16,10 @@ use self::contact::Contact;
 use self::freshness::{Freshness, revokes_access};
 use super::SessionTimings;
 
-/// The broker's image of the cluster. A clone is a handle to the same image.
+/// The broker's image of the cluster. Clones share the same image.
 ///
-/// Only the session's applier publishes; what it publishes has been applied by the replicas already, so
-/// whoever waits for an offset here knows that this broker acts on it.
+/// Only the session's applier publishes images, and only after the replicas have applied them. Once an offset is
+/// visible here, this broker is therefore acting on it.
 #[derive(Clone, Debug)]
 pub struct ImageStore {
     current: Arc<ArcSwap<ClusterImage>>,
@@ -37,7 +37,7 @@ pub struct ImageStore {
 pub struct ImageBehind {
     /// The offset that was awaited.
     pub wanted: Offset,
-    /// The offset of the image when the time was up.
+    /// The image's offset at the deadline.
     pub reached: Option<Offset>,
 }
 
@@ -61,7 +61,7 @@ impl ImageStore {
         }
     }
 
-    /// The image as it is now; lock-free.
+    /// Returns the current image without locking.
     pub fn current(&self) -> Arc<ClusterImage> {
         self.current.load_full()
     }
@@ -168,7 +168,7 @@ impl ImageStore {
         });
     }
 
-    /// Makes `image` the current one. For the session's applier alone.
+    /// Makes `image` the current one. Only the session's applier may call this.
     pub fn publish(&self, image: Arc<ClusterImage>) {
         self.receive(&image);
         self.current.store(Arc::clone(&image));

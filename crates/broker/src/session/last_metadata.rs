@@ -23,7 +23,7 @@ use tracing::warn;
 
 const FILE: &str = "last-metadata";
 const VERSION: &str = "version=1\n";
-/// A page: a write that is torn by a loss of power leaves the other slot as it was.
+/// The slot size is one page, so that a write torn by a power loss leaves the other slot intact.
 const SLOT: usize = 4096;
 
 /// The file of one log directory.
@@ -31,7 +31,7 @@ const SLOT: usize = 4096;
 pub(super) struct PositionFile {
     path: PathBuf,
     position: Option<MetadataPosition>,
-    /// Open from the first write on, with the slot that is next.
+    /// The open file and the next slot to write. `None` until the first write.
     open: Option<(File, u64)>,
 }
 
@@ -76,7 +76,7 @@ impl PositionFile {
             file.sync_data()?;
             *next = 1 - *next;
         } else {
-            // Both slots: what another run has left in them is older.
+            // Overwrites both slots, because anything that an earlier run left in them is older.
             storage::write_atomically(&self.path, &slot.repeat(2))?;
             self.open = Some((OpenOptions::new().write(true).open(&self.path)?, 0));
         }

@@ -18,7 +18,7 @@ use protocol::grpc::v1::{CommittedEntry, SnapshotChunk};
 use protocol::{LeaderEpoch, Offset};
 
 const FILE: &str = "applied-metadata";
-/// Where metadata is kept that the operator told the broker to give up.
+/// The file that keeps metadata which the operator told the broker to abandon.
 const ABANDONED: &str = "applied-metadata.abandoned";
 const HEADER: &[u8] = b"OTTLMETA\0\0\0\x01";
 /// Entries may take this much, or the size of the snapshot if that is larger, before a new snapshot replaces them.

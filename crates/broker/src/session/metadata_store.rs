@@ -1,10 +1,10 @@
 //! The metadata that a broker has applied, in memory and in each of its log directories.
 //!
-//! An image is stored before the replicas act on it. So whatever an acknowledgement rests on survives the loss of every
-//! controller, and a restarted broker recognises a quorum that lacks it.
+//! An image is stored before the replicas act on it. The metadata behind every acknowledgement therefore survives the
+//! loss of all controllers, and a restarted broker recognises a quorum that lacks it.
 //!
-//! A directory's stored image counts only while its `last-metadata` file exists. Removing that file is how an operator tells a
-//! broker to follow another quorum.
+//! A directory's stored image is used only while its `last-metadata` file exists. An operator removes that file to make
+//! the broker follow another quorum.
 
 use std::collections::{HashSet, VecDeque};
 use std::io;
@@ -29,13 +29,14 @@ use super::metadata_journal::{MetadataJournal, read_stored_metadata};
 
 /// Entries that wait to be stored may take this much memory. Beyond it, a snapshot is written instead.
 const MAX_PENDING_BYTES: usize = 16 << 20;
-/// How long other directories are waited for once one has the image. A disk that hangs must not stop the others' partitions.
+/// How long to wait for the other directories once one has stored the image. A disk that hangs must not stall the
+/// partitions on other disks.
 const SLOW_DIRECTORY_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The applied metadata of all usable log directories.
 #[derive(Debug, Default)]
 pub struct MetadataStore {
-    /// A directory is shared only with the writes that are under way in it.
+    /// Only writes in progress hold a clone, so the reference count shows whether a directory is busy.
     directories: Vec<Arc<Directory>>,
     accepted: AcceptedRecovery,
     /// Never held during I/O.
@@ -46,7 +47,8 @@ pub struct MetadataStore {
 struct State {
     /// The newest applied image.
     image: Option<Arc<ClusterImage>>,
-    /// What a quorum must contain: one position for each directory at the start, and this run's image afterwards.
+    /// The positions that a quorum's log must contain. They come from the directories at startup, and from this run's
+    /// image afterwards.
     positions: Vec<MetadataPosition>,
     /// The images of the last run, by directory, until the first image of this run is stored.
     earlier: Vec<(DirectoryId, Arc<ClusterImage>)>,
@@ -127,7 +129,7 @@ impl MetadataStore {
         state.positions.iter().copied().max_by_key(|at| at.offset)
     }
 
-    /// What a probe reports.
+    /// The metadata status that this broker reports to a probe.
     pub fn status(&self) -> MetadataStatus {
         let image = self.image();
         let recovery = image.as_ref().and_then(|image| image.recoveries.last());
@@ -181,7 +183,7 @@ impl MetadataStore {
         }
     }
 
-    /// Keeps an entry that was folded into the next image, so that it can be appended instead of a snapshot.
+    /// Queues an entry that was applied to the next image, so that it can be appended instead of writing a snapshot.
     pub(super) fn push_entry(&self, entry: CommittedEntry) {
         let mut state = self.state.lock();
         state.pending_bytes += size_in_memory(&entry);

@@ -64,7 +64,7 @@ pub trait ImageConsumer: Send + Sync + 'static {
     /// Log directories that went offline since the start.
     fn offline_directories(&self) -> Vec<DirectoryId>;
 
-    /// Log directories whose disks have no room for clients' records at the moment.
+    /// Log directories whose disks are currently too full to accept produce requests.
     fn full_directories(&self) -> Vec<DirectoryId> {
         Vec::new()
     }
@@ -74,7 +74,7 @@ pub trait ImageConsumer: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// How large each replica here is.
+    /// The size in bytes of each replica on this broker.
     fn replica_sizes(&self) -> Vec<(TopicPartition, u64)> {
         Vec::new()
     }
@@ -109,7 +109,7 @@ pub struct SessionTimings {
 /// The information with which a broker registers.
 #[derive(Clone, Debug)]
 pub struct Introduction {
-    /// What clients connect to.
+    /// The listeners that clients connect to.
     pub listeners: Vec<Listener>,
     /// `host:port` of the internal port.
     pub internal_address: String,
@@ -122,13 +122,13 @@ pub struct Introduction {
     pub log_dir_epochs: Vec<Option<BrokerEpoch>>,
     /// For each log directory, the processes that may have registered without storing an epoch there.
     pub log_dir_runs: Vec<DirectoryRuns>,
-    /// How many configured log directories could not be used at the start: what was in them may come back.
+    /// The number of configured log directories that were unusable at startup. Their replicas may come back later.
     pub unusable_log_dirs: usize,
-    /// How many replicas this process may open files for, where there is a limit.
+    /// The maximum number of replicas that this process can open files for, if there is a limit.
     pub max_replicas: Option<u32>,
     /// Whether records that the previous process acknowledged may have been lost.
     pub may_have_lost_data: bool,
-    /// `log.flush.interval.messages` where this node's own file sets it: the controller must know which
+    /// `log.flush.interval.messages`, if this node's configuration file sets it. The controller must know which
     /// partitions were acknowledged from the page cache.
     pub static_flush_messages: Option<i64>,
     /// Partitions that were truncated or lost data during log recovery.
@@ -140,12 +140,12 @@ pub struct Introduction {
 pub struct SessionStatus {
     /// A session is open and the broker is registered in it.
     pub registered: bool,
-    /// The controller says that the broker has applied what it must have.
+    /// The controller reports that the broker has caught up with the metadata log.
     pub caught_up: bool,
-    /// The broker leads and serves. False before the controller said so, and again once the broker was
-    /// fenced or must assume it.
+    /// The broker may lead partitions and serve clients. This is false until the controller unfences the broker, and
+    /// again once the broker is fenced or must assume so.
     pub unfenced: bool,
-    /// Every leadership has moved away: a controlled shutdown may end.
+    /// All leaderships have moved to other brokers, so a controlled shutdown may complete.
     pub may_shut_down: bool,
     /// The last quorum that was found is not the one whose metadata this broker has applied.
     pub rejects_quorum: bool,

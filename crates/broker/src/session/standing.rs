@@ -19,10 +19,11 @@ pub(super) struct SessionState {
     pub(super) contact: watch::Sender<Option<Instant>>,
     /// The newest image that may be applied.
     pub(super) ready: watch::Sender<Option<ReadyImage>>,
-    /// Counts resignations. A session does not outlive one: leading again takes a new registration.
+    /// The number of resignations. A resignation ends the session, because the broker must register again before it can
+    /// lead.
     pub(super) resignations: watch::Sender<u64>,
-    /// Whether the broker has resigned and no image was begun since. Held while an image is begun and while the
-    /// broker resigns, so that one of them comes first.
+    /// Whether the broker has resigned and has not started applying an image since. The lock orders resigning against
+    /// starting to apply an image.
     resigned: Mutex<bool>,
 }
 
@@ -66,12 +67,12 @@ impl SessionState {
         let mut resigned = self.resigned.lock();
         let ReadyImage { image, epoch } = ready.borrow_and_update().clone()?;
         if *resigned && !self.status.borrow().registered {
-            // Leading again takes a registration that was made since.
+            // The broker must register again before it can lead.
             return None;
         }
         self.await_contact(&image, epoch);
         let older = if std::mem::take(&mut *resigned) {
-            // Compared with nothing, so that every partition is looked at again.
+            // Compares with an empty image, so that every partition is re-evaluated.
             Arc::default()
         } else {
             current
@@ -100,7 +101,7 @@ impl SessionState {
 
 /// An image that is about to be applied.
 pub(super) struct Begun<'a> {
-    /// What it is compared with.
+    /// The image that it is compared with.
     pub(super) older: Arc<ClusterImage>,
     pub(super) image: Arc<ClusterImage>,
     pub(super) epoch: BrokerEpoch,
@@ -117,7 +118,7 @@ mod tests {
 
     const EPOCH: BrokerEpoch = BrokerEpoch(7);
 
-    /// Counts what it is told.
+    /// Counts the calls to `resign_all`.
     #[derive(Default)]
     struct Replicas(Mutex<u32>);
 
@@ -185,7 +186,7 @@ mod tests {
         standing.ready.send_replace(Some(image(false)));
         standing.resign();
         assert!(standing.begin(&mut ready, Arc::default()).is_none(), "void");
-        // What the session that ends by it still says.
+        // A late image from the session that the resignation ends.
         standing.ready.send_replace(Some(image(false)));
         assert!(standing.begin(&mut ready, Arc::default()).is_none());
         assert_eq!(*standing.contact.borrow(), None);

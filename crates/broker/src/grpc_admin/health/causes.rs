@@ -37,7 +37,7 @@ pub(super) enum Cause {
 pub(super) struct Throttle {
     pub(super) bytes_per_second: u64,
     key: &'static str,
-    /// The broker whose own setting it is; `None` for the cluster's.
+    /// The broker that the setting belongs to, or `None` for the cluster-wide default.
     broker: Option<BrokerId>,
     /// The cluster has a setting too, which applies once the broker's is removed.
     hides_cluster_setting: bool,

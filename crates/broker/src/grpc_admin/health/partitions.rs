@@ -84,12 +84,12 @@ impl PartitionProblemKind {
     }
 }
 
-/// The partitions of one topic that have the same trouble.
+/// The partitions of one topic that have the same kind of problem.
 #[derive(Default)]
 struct Affected {
     partitions: Vec<i32>,
     causes: BTreeSet<Cause>,
-    /// Of the first partition, if it is below `min.insync.replicas`.
+    /// The ISR shortfall of the first partition, if it is below `min.insync.replicas`.
     shortfall: Option<IsrShortfall>,
 }
 
@@ -112,7 +112,7 @@ impl Affected {
 pub(super) struct PartitionProblems {
     pub(super) problems: Vec<HealthProblem>,
     pub(super) counts: BTreeMap<PartitionProblemKind, u32>,
-    /// The brokers whose absence is the only cause of the worst trouble.
+    /// The brokers that are down, if they are the only cause of the worst kind of problem.
     pub(super) blamed: BTreeSet<BrokerId>,
 }
 
@@ -164,7 +164,7 @@ fn shortfall(image: &ClusterImage, topic: &Topic, partition: &PartitionRegistrat
     }
 }
 
-/// Notes for otherwise healthy partitions whose reassignment is behind a low throttle.
+/// Notes for otherwise healthy partitions whose reassignment is limited by a low throttle.
 pub(super) fn throttled_moves(image: &ClusterImage, causes: &Causes<'_>) -> Vec<HealthProblem> {
     let mut topics: BTreeMap<&str, Affected> = BTreeMap::new();
     for tp in &image.reassigned {
