@@ -1,4 +1,5 @@
-//! The controller's balancer at work while everything else goes on: a broker joins, brokers are drained, one is lost for good.
+//! Runs the controller's balancer alongside the other faults, while a broker joins, brokers are drained, and one is
+//! lost permanently.
 
 use controller::decisions::{self, Obstacle, Outcome, View};
 use metadata::{ConfigResource, records};
@@ -11,9 +12,9 @@ use crate::message::Node;
 use crate::reassigning::finalize;
 use crate::world::{Event, World};
 
-/// Between two rounds of the balancer (ms).
+/// The interval between balancer rounds (ms).
 const ROUND: u64 = 500;
-/// Shorter than many a fault: brokers come back while their replicas are rebuilt, or just after.
+/// Shorter than many faults, so that brokers return during or just after the rebuild of their replicas.
 const RECOVERY_DELAY: (&str, &str) = ("ottla.replica.recovery.delay.ms", "1500");
 
 const UNCHANGED: Outcome<()> = Outcome {
@@ -22,7 +23,7 @@ const UNCHANGED: Outcome<()> = Outcome {
 };
 
 impl World {
-    /// A round of each controller that believes to be the active one.
+    /// Runs a balancer round on each controller that considers itself active.
     pub(crate) fn balance(&mut self) {
         self.after(ROUND, Event::Balance);
         for active in &mut self.actives {
@@ -37,12 +38,12 @@ impl World {
         }
     }
 
-    /// Some broker is drained, and the one before it is not any more.
+    /// Drains a random broker and resumes all others.
     pub(crate) fn drain(&mut self) {
         let next = self.context.random.between(1_000, 8_000);
         self.after(next, Event::Drain);
         let brokers = self.context.plan.brokers;
-        // Half of the time it is nobody.
+        // Half of the time the id is out of range, so no broker is drained.
         let drained = self.context.random.between(1, 2 * brokers as u64) as Node;
         let drained = (!self.healing).then_some(drained);
         let term = self.term;
@@ -61,7 +62,8 @@ impl World {
         }
     }
 
-    /// A broker goes with its disk, as soon as no other disk is missing. The cluster must become whole without it.
+    /// Permanently removes a broker and its disk, as soon as no other disk is missing. The cluster must fully recover
+    /// without it.
     pub(crate) fn lose_broker(&mut self) {
         if self.healing {
             return;
@@ -100,7 +102,7 @@ fn cancel_reassignments_to(view: View<'_>, lost: BrokerId) -> Outcome<()> {
     }
 }
 
-/// What the balancer needs of a cluster, one step at a time.
+/// Enables the balancer, one step per call: finalizes `metadata.version`, then sets the recovery delay.
 fn prepare(view: View<'_>) -> Outcome<()> {
     let (everybody, (key, delay)) = (ConfigResource::ClusterDefault, RECOVERY_DELAY);
     let settings = view.image.configs.get(&everybody);

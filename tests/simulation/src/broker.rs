@@ -1,5 +1,5 @@
-//! A broker: the real partition and stream state machines around a simulated disk, with the thin shell
-//! of `replication` and of the broker's session restated for virtual time.
+//! A simulated broker. It runs the real partition and stream state machines on a simulated disk, and reimplements the
+//! shells of `replication` and of the broker's session in virtual time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ use crate::settings::Mutation;
 /// `broker.session.timeout.ms`.
 pub(crate) const SESSION_TIMEOUT: u64 = 3_000;
 const HEARTBEAT: u64 = 500;
-/// A controller that is silent for so long is given up.
+/// The broker ends its session if the controller is silent for this long (ms).
 const CONTROLLER_SILENCE: u64 = 1_500;
 
 pub(crate) struct Broker {
@@ -44,20 +44,20 @@ pub(crate) struct Broker {
     pub(crate) careless: bool,
     /// [`Mutation::IgnoresFollowerLogStart`].
     pub(crate) hides_log_start: bool,
-    /// The disk was wiped, and no controller has said that it knows.
+    /// The disk was wiped, and the broker has not registered since.
     pub(crate) wiped: bool,
-    /// A wiped disk has not got everything back yet: until then no other one is lost.
+    /// The broker has lost a disk and has not fully caught up yet. No other disk is lost until it has.
     pub(crate) hurt: bool,
-    /// Until then the disk takes no records from leaders.
+    /// The disk is full until this time, and rejects records from leaders.
     pub(crate) full_until: u64,
 }
 
-/// An image on its way to the replicas, or the last that arrived there.
+/// An image that is being applied to the replicas, or the last one that was.
 pub(crate) struct Applied {
     image: ClusterImage,
-    /// The registration that it holds.
+    /// The broker epoch of the registration in the image.
     epoch: BrokerEpoch,
-    /// How often the broker had given up its leaderships when it began.
+    /// The broker's number of resignations when it started to apply the image.
     resignations: u64,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Session {
     heard: u64,
 }
 
-/// A stream to a leader.
+/// A replication stream to a leader.
 pub(crate) struct Following {
     pub(crate) stream: FollowerStream,
     pub(crate) conn: Option<Conn>,
@@ -79,7 +79,7 @@ pub(crate) struct Following {
 pub(crate) struct Replica {
     pub(crate) state: PartitionState,
     pub(crate) waiting: Vec<Waiting>,
-    /// The last record from the leader found no room.
+    /// The last append from the leader failed because the disk was full.
     pub(crate) lacks_room: bool,
     /// The partition epoch and `min.insync.replicas` that were applied last.
     applied: Option<(PartitionEpoch, usize)>,
@@ -88,18 +88,18 @@ pub(crate) struct Replica {
 pub(crate) struct Process {
     pub(crate) run: u64,
     pub(crate) incarnation: IncarnationId,
-    /// The metadata as it was streamed, and the image that the replicas have or are being given.
+    /// `seen` is the metadata received so far. `image` is the image that the replicas have applied or are applying.
     pub(crate) seen: ClusterImage,
     pub(crate) image: ClusterImage,
     applying: Option<Applied>,
     applied: Option<Applied>,
-    /// How far the metadata was compared with the log: the checker's own.
+    /// The offset up to which the checker has compared the metadata with the log.
     pub(crate) compared: Option<Offset>,
     pub(crate) my_epoch: Option<BrokerEpoch>,
-    /// Under which registration, after how many resignations an image was last applied.
+    /// The broker epoch and the number of resignations with which an image was last applied.
     applied_as: Option<(BrokerEpoch, u64)>,
     resignations: u64,
-    /// The broker has given up its leaderships and not registered since.
+    /// The broker has resigned its leaderships and has not registered since.
     pub(crate) has_resigned: bool,
     /// The quorum lacks metadata that this broker has stored.
     pub(crate) rejects_quorum: bool,
@@ -116,9 +116,9 @@ pub(crate) struct Process {
     pub(crate) moved: BTreeSet<TopicPartition>,
     /// Directories that have failed since the start.
     offline: Vec<DirectoryId>,
-    /// Replicas that could not be opened: their directory cannot be used.
+    /// Replicas that could not be opened because their directory is unusable.
     unopened: BTreeSet<TopicPartition>,
-    /// Directories that the controller is to note.
+    /// Directory assignments that the controller has yet to record.
     pub(crate) asking: BTreeMap<TopicPartition, Asking>,
 }
 
@@ -158,7 +158,7 @@ impl Broker {
         });
     }
 
-    /// Runs one event of a replica and carries out what follows from it.
+    /// Passes one event to a replica and executes its effects.
     pub(crate) fn event(
         &mut self,
         tp: TopicPartition,
@@ -193,7 +193,7 @@ impl Broker {
         }
     }
 
-    /// Begins a flush where something is not durable and none is under way.
+    /// Starts a flush if the log has unflushed records and no flush is in progress.
     pub(crate) fn flush(&mut self, tp: TopicPartition, context: &mut Context) {
         if let Some(log) = self.disk.logs.get_mut(&tp)
             && !self.disk.directories[log.home].failed
@@ -207,7 +207,7 @@ impl Broker {
         }
     }
 
-    /// A flush has ended; one that began before a truncation proves nothing.
+    /// Completes a flush. A flush that started before a truncation is ignored.
     pub(crate) fn flushed(&mut self, tp: TopicPartition, generation: u64, end: usize, context: &mut Context) {
         let Some(log) = self
             .disk
@@ -228,8 +228,7 @@ impl Broker {
         self.pump(context);
     }
 
-    /// A directory cannot be used any more, until a start finds it again: its replicas are offline, and the
-    /// controller is told.
+    /// Fails a directory until a restart finds it again. Its replicas go offline, and the controller is notified.
     pub(crate) fn fail_directory(&mut self, at: usize, context: &mut Context) {
         let directory = &mut self.disk.directories[at];
         directory.failed = true;
@@ -250,7 +249,7 @@ impl Broker {
         self.pump(context);
     }
 
-    /// Time has passed.
+    /// Handles timeouts and periodic work.
     pub(crate) fn tick(&mut self, context: &mut Context) {
         let now = context.now;
         let Some(process) = &mut self.process else { return };
@@ -282,7 +281,8 @@ impl Broker {
         self.pump(context);
     }
 
-    /// A message of the session, or an answer about the ISR; false where it is neither.
+    /// Handles a session message, or a response to an ISR change or directory assignment. Returns false for any other
+    /// message.
     pub(crate) fn hear(&mut self, conn: Conn, message: &Message, context: &mut Context) -> bool {
         let now = context.now;
         let Some(process) = &mut self.process else {
@@ -358,7 +358,7 @@ impl Broker {
         true
     }
 
-    /// The image that was on its way has arrived at the replicas, and the next one sets out.
+    /// Finishes applying the current image, and starts on the next one.
     pub(crate) fn applied(&mut self, context: &mut Context) {
         let Some(process) = &mut self.process else { return };
         process.applied = process.applying.take();
@@ -370,7 +370,7 @@ impl Broker {
         self.pump(context);
     }
 
-    /// Brings the replicas in line with the image that was applied last.
+    /// Updates the replicas' roles from the last applied image.
     pub(crate) fn take_roles(&mut self, context: &mut Context) {
         let me = BrokerId(self.id);
         let Some(process) = &mut self.process else { return };
@@ -442,7 +442,8 @@ impl Broker {
         }
     }
 
-    /// [`Mutation::AdoptsAnswers`]: the ISR of an answer counts at once, with the settings that are here.
+    /// [`Mutation::AdoptsAnswers`]: applies the ISR of a response immediately, with the settings that the broker
+    /// already has.
     fn adopt(&mut self, tp: TopicPartition, altered: &AlteredPartition, context: &mut Context) {
         let Some(process) = &self.process else { return };
         let Some(replica) = process.replicas.get(&tp) else {
@@ -500,7 +501,7 @@ impl Broker {
     }
 }
 
-/// What the controller's answer means to a leader.
+/// Converts the controller's response into the result for the leader.
 fn answer(altered: &WireAltered) -> Result<AlteredPartition, IsrError> {
     let code = altered.error.as_ref().map_or(-1, |error| error.code);
     if code != 0 {
@@ -516,8 +517,8 @@ fn answer(altered: &WireAltered) -> Result<AlteredPartition, IsrError> {
 }
 
 impl Process {
-    /// Has the replicas brought to the newest image that holds this process's registration, unless another one is on
-    /// its way to them.
+    /// Starts applying the newest image if it contains this process's registration, unless another image is being
+    /// applied.
     fn begin_applying(&mut self, me: Node, context: &mut Context) {
         let known = self.seen.brokers.get(&BrokerId(me));
         let Some(known) = known.filter(|known| Some(known.epoch) == self.my_epoch) else {
@@ -536,7 +537,7 @@ impl Process {
             return;
         }
         if !known.fenced {
-            // It may lead by this image: a controller has to be heard of again in time.
+            // This image may make the broker a leader, so the session timeout starts now.
             self.contact.get_or_insert(context.now);
         }
         self.image = next.image.clone();
@@ -597,7 +598,7 @@ impl Process {
         context.send(me, conn, controller, Message::Register(Box::new(register)));
     }
 
-    /// The controller that the session is open with.
+    /// The controller of the open session.
     pub(crate) fn controller(&self) -> Option<Node> {
         let session = self.session.as_ref().filter(|session| session.open)?;
         Some(session.controller)

@@ -1,4 +1,4 @@
-//! What has happened so far, as far as invariants need it, and the first one that broke.
+//! The history that the invariants need, and the first violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,38 +8,38 @@ use crate::counts::Counts;
 use crate::disk::{Log, Record};
 use crate::message::Node;
 
-/// An invariant that does not hold.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{invariant} at {at} ms: {what}")]
 pub struct Violation {
-    /// Its name, as in the literature where it has one.
+    /// The invariant's name, taken from the literature where possible.
     pub invariant: &'static str,
-    /// When, in virtual milliseconds.
+    /// The time of the violation, in virtual milliseconds.
     pub at: u64,
-    /// What was found.
+    /// A description of the violation.
     pub what: String,
 }
 
-/// What is remembered of one partition.
+/// The recorded history of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// Everything that any replica has called committed.
+    /// Every record that any replica has considered committed.
     pub(crate) committed: Vec<Record>,
-    /// What each leader epoch wrote where, with the epoch before it.
+    /// The value written at each leader epoch and offset, with the epoch of the preceding record.
     pub(crate) written: BTreeMap<(LeaderEpoch, usize), (i64, Option<LeaderEpoch>)>,
-    /// Who led in each epoch: node and run.
+    /// The node and run that led in each epoch.
     pub(crate) leaders: BTreeMap<LeaderEpoch, (Node, u64)>,
-    /// The high watermark that each leadership has reached.
+    /// The high watermark reached in each leader epoch.
     pub(crate) high_watermarks: BTreeMap<LeaderEpoch, Offset>,
     /// Acknowledged values by offset.
     pub(crate) acknowledged: BTreeMap<Offset, i64>,
-    /// Values that their leaders alone have acknowledged.
+    /// Values acknowledged with `acks=1`.
     pub(crate) by_leader: BTreeMap<(LeaderEpoch, Offset), i64>,
-    /// How far the sequences of idempotent producers were compared, and what was each one's last.
+    /// The offset up to which idempotent sequences were checked, and each producer's last sequence.
     pub(crate) sequences: (usize, BTreeMap<i64, i32>),
     /// The highest log start of any leader. Records below it may be gone.
     pub(crate) deleted_below: usize,
-    /// The last time that an operator gave up records.
+    /// The last data loss that an operator accepted.
     pub(crate) loss: Option<AcceptedLoss>,
 }
 
@@ -65,7 +65,7 @@ impl History {
         self.by_leader.clear();
     }
 
-    /// Whether records were given up and no leader has committed since.
+    /// Whether a loss was accepted and no leader has committed since.
     pub(crate) fn is_undecided(&self) -> bool {
         self.loss.is_some_and(|loss| loss.log_start.is_none())
     }
@@ -75,7 +75,7 @@ impl History {
         self.loss.is_none_or(|loss| epoch >= loss.epoch)
     }
 
-    /// Whether the log has left the history that was given up, if there is one.
+    /// Whether the log belongs to the current history, and not to one abandoned by an accepted loss.
     pub(crate) fn covers(&self, log: &Log) -> bool {
         self.loss.is_none()
             || !self.is_undecided() && log.last_epoch().is_some_and(|epoch| self.includes(epoch))
@@ -92,7 +92,7 @@ pub(crate) struct Checker {
     pub(crate) histories: BTreeMap<TopicPartition, History>,
     /// Topics whose deletion was committed, even if a quorum recovery has lost it.
     pub(crate) deleted_topics: BTreeSet<TopicId>,
-    /// Every offset and value that was acknowledged with `acks=all`, even if an operator has given it up.
+    /// Every offset and value that was acknowledged with `acks=all`, even if an operator has accepted its loss.
     pub(crate) ever_acknowledged: BTreeSet<(usize, i64)>,
     /// Copies that brokers have removed in the last event.
     pub(crate) removals: Vec<(Node, TopicPartition, Log)>,
@@ -109,7 +109,7 @@ impl Checker {
         self.histories.entry(tp).or_default()
     }
 
-    /// A record is about to be appended to `log`.
+    /// Checks and records a record that is about to be appended to `log`.
     pub(crate) fn appended(&mut self, tp: TopicPartition, log: &Log, record: Record) {
         let at = log.records.len();
         if let Some(last) = log.last_epoch().filter(|&last| last > record.epoch) {
@@ -149,7 +149,7 @@ impl Checker {
         }
     }
 
-    /// A record is acknowledged that only its leader is known to have (`acks=1`).
+    /// Records an `acks=1` acknowledgement, for a record that only the leader is known to have.
     pub(crate) fn acknowledged_by_leader(&mut self, tp: TopicPartition, record: Record, at: Offset) {
         self.counts.acknowledgements_by_leader += 1;
         let history = self.history(tp);
@@ -158,7 +158,7 @@ impl Checker {
         }
     }
 
-    /// A replica begins to lead.
+    /// Records that a replica has become leader, and checks that the epoch has no other leader.
     pub(crate) fn leads(&mut self, tp: TopicPartition, epoch: LeaderEpoch, node: Node, run: u64) {
         self.counts.elections += 1;
         let known = *self.history(tp).leaders.entry(epoch).or_insert((node, run));

@@ -1,4 +1,4 @@
-//! Clients: who writes, who reads, and who creates and deletes topics.
+//! Simulated clients that produce, consume, and create, configure and delete topics.
 
 use controller::decisions::{self, Outcome, View};
 use metadata::configs::min_insync_replicas;
@@ -39,7 +39,7 @@ impl World {
         Some((node, self.context.random.pick(&partitions)?))
     }
 
-    /// A client writes at a broker that may believe to lead.
+    /// Sends a write for a random partition to every broker, since any of them may consider itself the leader.
     pub(crate) fn write(&mut self) {
         self.create_missing();
         let is_quiet = self.context.now < self.quiet_until;
@@ -62,7 +62,7 @@ impl World {
         }
     }
 
-    /// Creates what is not there, once brokers are live and nothing is in flight.
+    /// Creates missing topics, once the brokers are live and no proposal is in flight.
     pub(crate) fn create_missing(&mut self) {
         let live = self.truth.live_brokers().count() as i32 >= self.context.plan.founders();
         let term = self.term;
@@ -77,7 +77,7 @@ impl World {
         }
     }
 
-    /// A consumer reads at some broker.
+    /// Reads from a random broker as a consumer.
     pub(crate) fn consume(&mut self) {
         if let Some((node, tp)) = self.someone() {
             let committed = self.context.checker.history(tp).committed.len() as u64;
@@ -92,7 +92,7 @@ impl World {
         self.after(97, Event::Consume);
     }
 
-    /// A setting of some topic changes.
+    /// Changes a setting of a random topic.
     pub(crate) fn configure(&mut self) {
         if self.healing {
             return;
@@ -105,7 +105,8 @@ impl World {
         }
     }
 
-    /// `min.insync.replicas` of a partition's topic is raised to all three, where they are all in sync, or lowered again.
+    /// Raises the topic's `min.insync.replicas` to 3 if it is lower and all of the partition's replicas are in sync.
+    /// Otherwise sets it to 2.
     pub(crate) fn set_min_isr(&mut self, tp: TopicPartition) {
         let term = self.term;
         let Some(active) = self.actives.iter_mut().find(|active| active.term == term) else {
@@ -133,7 +134,7 @@ impl World {
         active.decide(context, decision, |()| Waiting::Nobody);
     }
 
-    /// A topic is deleted and created again under its name.
+    /// Deletes a topic and recreates it under the same name.
     pub(crate) fn recreate(&mut self, number: u64) {
         let term = self.term;
         let Some(active) = self.actives.iter_mut().find(|active| active.term == term) else {
@@ -178,7 +179,7 @@ fn create(active: &mut Active, number: u64, context: &mut Context) {
     let brokers = 3.min(context.plan.brokers);
     let wanted = (1..=brokers).map(|n| (n as u64 + number) as i32 % context.plan.founders() + 1);
     let mut replicas: Vec<i32> = wanted.collect();
-    // An unregistered broker cannot be named.
+    // An assignment cannot include an unregistered broker.
     let registered: Vec<i32> = active.committed.brokers.keys().map(|id| id.get()).collect();
     for at in 0..replicas.len() {
         if !registered.contains(&replicas[at])

@@ -1,14 +1,13 @@
-//! Machines whose clocks are wrong, and what their brokers delete for its age. A world of its own: weeks pass in it,
-//! and nothing else goes wrong.
+//! A separate simulation of wrong clocks and time-based retention. Weeks pass in it, and there are no other faults.
 //!
-//! Real: what the controller makes of the brokers' clocks (`controller::decisions::ClusterClock`), and what a broker
-//! makes of the answer (`Agreement`). Modelled: heartbeats that come late, controllers that take turns, brokers that
-//! start anew, and the time before which everything is deleted: records, and offsets of groups.
+//! Real: how the controller derives the cluster time from the brokers' clocks (`controller::decisions::ClusterClock`),
+//! and how a broker uses the response (`Agreement`). Modelled: delayed heartbeats, controller failovers, broker
+//! restarts, and the time before which all records and group offsets are deleted.
 //!
-//! # What must hold
-//! - NothingDeletedEarly: what is younger than its retention is still there, whichever machine boots a month ahead, and
-//!   whoever leads: the others take over the start of their leader's log, so what one deletes is gone.
-//! - EventuallyDeleted: once all clocks are right and every broker has started again, what is old goes.
+//! # Invariants
+//! - NothingDeletedEarly: data younger than its retention is never deleted, whichever machine boots a month ahead and
+//!   whichever broker leads. Followers adopt their leader's log start, so a deletion by one broker is final.
+//! - EventuallyDeleted: once all clocks are correct and every broker has restarted, expired data is deleted.
 
 use std::sync::Arc;
 
@@ -19,35 +18,35 @@ use protocol::{BrokerEpoch, BrokerId, IncarnationId};
 use crate::random::Random;
 use agreement::Agreement;
 
-// The broker's state machine itself, without the rest of its crate: that would take minutes to build.
+// Includes only the broker's state machine, because building the rest of its crate would take minutes.
 #[allow(dead_code, reason = "the broker also stamps what it writes")]
 #[path = "../../../crates/broker/src/clock/agreement.rs"]
 mod agreement;
 
 const DAY: i64 = 24 * 3_600_000;
-/// The true time at the moment 0.
+/// The true time at the start of a run.
 const BEGAN: i64 = agreement::EARLIEST_MS + 700 * DAY;
 /// `retention.ms`.
 const RETENTION: i64 = 7 * DAY;
-/// A heartbeat, or its answer, is no later than this.
+/// The maximum delay of a heartbeat or its response (ms).
 const LATE: u64 = 900;
 
-/// What is taken out of the brokers, to prove that the model notices.
+/// A safeguard to remove from the brokers, to prove that the invariants detect its absence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClockFault {
-    /// A broker deletes by its own machine's clock.
+    /// A broker applies retention by its own machine's clock.
     DeletesByOwnClock,
-    /// A broker believes whatever most clocks say, also when all of them leap at once.
+    /// A broker trusts the majority of the clocks, even if they all jump at once.
     BelievesLeaps,
 }
 
 /// Which clocks are wrong in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Trouble {
-    /// That of the first machine, by something else again and again.
+    /// The first machine's clock, by an amount that keeps changing.
     One,
-    /// All, by the same, from some moment on. By then every broker has heard of the right time, and none starts anew
-    /// afterwards: there would be nothing to compare with.
+    /// All clocks jump by the same amount at some point. Every broker has learned the correct time before that, and
+    /// none restarts afterwards, because it would have nothing to compare with.
     All,
 }
 
@@ -63,17 +62,17 @@ struct World {
     fault: Option<ClockFault>,
     trouble: Trouble,
     now: u64,
-    /// By how much each machine's clock is ahead.
+    /// How far each machine's clock is ahead (ms).
     ahead: Vec<i64>,
     brokers: Vec<Broker>,
     image: ClusterImage,
-    /// The active controller's machine, and what it has heard.
+    /// The active controller's machine, and the clock reports that it has received.
     active: (usize, ClusterClock),
     /// Every record that was written before this time is deleted.
     deleted_until: i64,
 }
 
-/// Runs one seed. `Some`: what does not hold, in a sentence.
+/// Runs one seed. Returns a description of the violation, if there is one.
 pub fn run(seed: u64, fault: Option<ClockFault>) -> Option<String> {
     let mut world = World::new(seed, fault);
     let steps = world.random.between(50, 400);
@@ -96,7 +95,7 @@ impl World {
             Trouble::All
         };
         let mut world = Self {
-            // Controllers may run on a machine more. It is the second opinion where the brokers have one machine.
+            // Controllers may run on one extra machine. It provides a second clock if the brokers share one machine.
             ahead: vec![0; machines + 1],
             brokers: Vec::new(),
             image: ClusterImage::default(),
@@ -164,7 +163,7 @@ impl World {
         self.brokers.iter().all(heard)
     }
 
-    /// Ahead or behind by up to three months, or as if it had never been set.
+    /// Sets the first machine's clock up to three months ahead or behind, or back to 1970.
     fn set_first_clock(&mut self) {
         let days = self.random.between(0, 180) as i64 - 90;
         let was_reset = self.random.chance(20);
@@ -177,7 +176,7 @@ impl World {
         (broker.clock, broker.started) = (Agreement::new(started_ms), self.now);
     }
 
-    /// Another controller is active, and has heard no clocks yet.
+    /// Elects a new active controller, which has no clock reports yet.
     fn elect(&mut self) {
         let machines = self.ahead.len() as u64 - 1;
         let machine = if machines == 1 {
@@ -188,7 +187,8 @@ impl World {
         self.active = (machine as usize, ClusterClock::default());
     }
 
-    /// All brokers of a machine tell its clock: in half a second each has, so that they rarely tell two.
+    /// All brokers of a machine report its clock together. Real ones do so within half a second, so they rarely
+    /// disagree.
     fn heartbeat(&mut self, machine: usize) {
         let (on_the_way, back) = (self.random.between(0, LATE), self.random.between(0, LATE));
         let told_ms = self.wall_ms(machine);
@@ -206,7 +206,7 @@ impl World {
         }
     }
 
-    /// The time by which a broker deletes.
+    /// The time that a broker uses for retention.
     fn deletion_ms(&self, at: usize) -> Option<i64> {
         let broker = &self.brokers[at];
         let (wall_ms, moment) = (self.wall_ms(broker.machine), self.now - broker.started);
@@ -217,7 +217,7 @@ impl World {
         }
     }
 
-    /// A broker that leads looks for what is older than its retention.
+    /// Runs a leader's retention check.
     fn delete_old(&mut self, at: usize) {
         if let Some(now_ms) = self.deletion_ms(at) {
             self.deleted_until = self.deleted_until.max(now_ms.saturating_sub(RETENTION));
@@ -240,7 +240,7 @@ impl World {
             self.restart(at);
         }
         self.elect();
-        // Twice: only then has the first one heard of the last one's clock.
+        // Two rounds, so that the first broker's cluster time includes the last broker's clock.
         let machines = 0..self.ahead.len() - 1;
         for machine in machines.clone().chain(machines) {
             self.now += 500;

@@ -1,4 +1,4 @@
-//! What an event is handled with: the time, chance, the checker, and where wishes to the world go.
+//! The context for handling an event: the time, the random generator, the checker, and the output queue.
 
 use crate::checker::Checker;
 use crate::message::{CONTROLLERS, Conn, Message, Node, Out};
@@ -12,11 +12,11 @@ pub(crate) struct Context {
     pub(crate) checker: Checker,
     pub(crate) plan: Plan,
     pub(crate) mutation: Option<Mutation>,
-    /// Wishes of the event that is being handled, with who has them.
+    /// The outputs of the current event, each with the node that produced it.
     pub(crate) out: Vec<(Node, Out)>,
-    /// The controllers that vote.
+    /// The quorum's voters.
     pub(crate) voters: Vec<Node>,
-    /// The broker whose metadata stands still.
+    /// The broker whose metadata stream is stalled.
     pub(crate) lagging: Option<Node>,
     numbers: u64,
 }
@@ -36,7 +36,7 @@ impl Context {
         }
     }
 
-    /// A number that was not given before: connections, incarnations, values.
+    /// Returns a unique number, for connections, incarnations and values.
     pub(crate) fn fresh(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers

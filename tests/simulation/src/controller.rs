@@ -1,7 +1,8 @@
-//! The controllers: real decisions and sessions, around a metadata log that is a list. Raft itself is
-//! modelled by what it promises: entries of one term in order, the tail of a deposed leader's kept or
-//! lost, deposed leaders that do not know it yet, and proposals that are refused while others are in flight and
-//! taken again in the same term.
+//! The controllers: real decisions and sessions on top of a metadata log that is a plain list.
+//!
+//! Raft is modelled by its guarantees. The entries of one term are in order. A deposed leader's tail may be kept or
+//! lost, and the leader may not know yet that it is deposed. A proposal may be rejected while others are in flight, and
+//! later ones may be accepted in the same term.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use crate::message::{Conn, Ended, Entry, Message, Node, Out, Snapshot};
 use crate::random::Random;
 use crate::settings::Mutation;
 
-/// Who waits for an entry.
+/// The request that waits for an entry to commit.
 pub(crate) enum Waiting {
     Nobody,
     Session(Conn, BrokerId, BrokerEpoch, Box<Register>),
@@ -34,25 +35,25 @@ pub(crate) enum Waiting {
     Assigned(Conn, Node, i32),
 }
 
-/// What a controller has proposed, and nobody has settled yet.
+/// A controller's proposal whose outcome is still open.
 pub(crate) struct Proposal {
-    /// `None`: nothing to commit, only to wait.
+    /// `None` if there is nothing to commit and the request only waits for earlier proposals.
     pub(crate) entry: Option<MetadataEntry>,
     pub(crate) waiting: Waiting,
-    /// Raft has not taken it, and the controller has not seen that yet.
+    /// Raft has rejected the proposal, and the controller has not noticed yet.
     pub(crate) refused: bool,
-    /// The image that it was to give.
+    /// The image that the entry is expected to produce.
     pub(crate) decided: ClusterImage,
 }
 
-/// An entry that came into the log, for the checker.
+/// An entry that was appended to the log, for the checker.
 pub(crate) struct Appended {
     pub(crate) offset: Offset,
     pub(crate) decided: ClusterImage,
     pub(crate) contradictions: Vec<String>,
 }
 
-/// When Raft refuses proposals although the term goes on: no majority has answered for a moment.
+/// The periods in which Raft rejects proposals without a change of term, because a majority is briefly unresponsive.
 struct Refusals {
     random: Random,
     from: u64,
@@ -62,7 +63,7 @@ struct Refusals {
 impl Refusals {
     fn new(seed: u64) -> Self {
         let mut random = Random::new(seed);
-        // Some leaders never refuse any.
+        // Half of the leaders never reject a proposal.
         let first = if random.chance(50) { 0 } else { u64::MAX };
         Self {
             random,
@@ -88,23 +89,23 @@ struct Link {
     next: usize,
 }
 
-/// A controller that believes to be the active one.
+/// A controller that considers itself active.
 pub(crate) struct Active {
     pub(crate) node: Node,
     pub(crate) term: LeaderEpoch,
     pub(crate) claim: ClaimId,
     pub(crate) committed: ClusterImage,
-    /// How far `committed` was compared with the log: the checker's own.
+    /// The offset up to which the checker has compared `committed` with the log.
     pub(crate) compared: Option<Offset>,
     speculative: ClusterImage,
     tracker: SessionTracker,
     balancer: Balancer,
     links: BTreeMap<BrokerId, Link>,
-    /// Proposed and not settled, in order.
+    /// The proposals in flight, in order.
     pub(crate) in_flight: VecDeque<Proposal>,
-    /// What has come into the log since the checker looked.
+    /// The entries appended since the checker last ran.
     pub(crate) appended: Vec<Appended>,
-    /// The number of the claim's last entry.
+    /// The sequence number of the claim's last entry.
     sequence: u64,
     refusals: Refusals,
     defaults: NodeDefaults,
@@ -113,7 +114,8 @@ pub(crate) struct Active {
 }
 
 impl Active {
-    /// `chance` says when Raft refuses proposals: a sequence of its own, so that a seed keeps its other choices.
+    /// `chance` seeds the rejections of proposals. They use a separate generator, so that a seed's other choices stay
+    /// the same.
     pub(crate) fn new(
         node: Node,
         term: LeaderEpoch,
@@ -141,7 +143,7 @@ impl Active {
         }
     }
 
-    /// Decides on the speculative image and proposes what was decided.
+    /// Runs a decision on the speculative image and proposes its records.
     pub(crate) fn decide<R>(
         &mut self,
         context: &mut Context,
@@ -226,14 +228,14 @@ impl Active {
         }
     }
 
-    /// Every session ends: another controller is active.
+    /// Ends every session, because another controller is active.
     pub(crate) fn depose(mut self, context: &mut Context) {
         for broker in self.links.keys().copied().collect::<Vec<_>>() {
             self.end(broker, Ended::NotActive, context);
         }
     }
 
-    /// Goes on under a new claim, after a refusal: as the event loop does, with the sessions that there are.
+    /// Continues under a new claim after a rejected proposal. Like the real event loop, it keeps the existing sessions.
     pub(crate) fn resume(
         &mut self,
         claim: ClaimId,
@@ -264,7 +266,7 @@ impl Active {
         self.stream(log, context);
     }
 
-    /// Whoever waited for something that never came into the log.
+    /// Fails a request whose proposal did not take effect.
     pub(crate) fn fail_waiting(&mut self, waiting: Waiting, context: &mut Context) {
         let (conn, to, message) = match waiting {
             Waiting::Nobody => return,
@@ -302,7 +304,7 @@ impl Active {
         self.balancer = balancer;
     }
 
-    /// `ottla brokers unregister`, which takes only fenced brokers.
+    /// Runs `ottla brokers unregister`, which accepts only fenced brokers.
     pub(crate) fn unregister(&mut self, broker: BrokerId, context: &mut Context) {
         let known = self.speculative.brokers.get(&broker);
         if known.is_some_and(|known| known.fenced)
@@ -417,7 +419,7 @@ impl Active {
         }
     }
 
-    /// Directories and replicas of a live broker have failed.
+    /// Handles the failed directories and replicas that a live broker reports.
     fn fail(
         &mut self,
         (broker, epoch): (BrokerId, BrokerEpoch),
@@ -476,7 +478,7 @@ impl Active {
         }
     }
 
-    /// What was in flight first is committed (or rests on what was): its waiter is answered.
+    /// Responds to the waiter of the oldest proposal, once it or the entries that it depends on are committed.
     pub(crate) fn settle(&mut self, waiting: Waiting, log: &[Entry], context: &mut Context) {
         match waiting {
             Waiting::Nobody => {}
@@ -523,7 +525,7 @@ impl Active {
         self.stream(log, context);
     }
 
-    /// Only committed entries are streamed.
+    /// Streams new committed entries to the brokers.
     pub(crate) fn stream(&mut self, log: &[Entry], context: &mut Context) {
         for (broker, link) in &mut self.links {
             if context.lagging == Some(broker.get()) {

@@ -1,54 +1,54 @@
-//! What happened in a run, in numbers.
+//! Statistics of a run.
 
 use std::fmt;
 use std::ops::AddAssign;
 
-/// Numbers of one run, or of many together.
+/// The counters of one run, or their sum over many runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Events handled.
     pub events: u64,
     /// Faults injected.
     pub faults: u64,
-    /// Losses of power that took unsynced records with them.
+    /// Power losses that lost unflushed records.
     pub unsynced_losses: u64,
-    /// Disks lost, with all that was on them.
+    /// Disks lost with all their data.
     pub disk_losses: u64,
-    /// Log directories that failed under a broker that has another.
+    /// Log directory failures on brokers that have a second directory.
     pub directory_failures: u64,
     /// Replicas that have moved to another log directory.
     pub moves: u64,
-    /// Disks that had no room for a while.
+    /// Disks that were temporarily full.
     pub full_disks: u64,
     /// Times that a topic's `min.insync.replicas` was set.
     pub settings: u64,
-    /// Times that a partition was given other replicas, or its old ones back.
+    /// Reassignments started or cancelled.
     pub reassignments: u64,
-    /// Moves of replicas that the balancer began.
+    /// Replica moves that the balancer started.
     pub balancer_moves: u64,
     /// Brokers that never came back.
     pub lost_brokers: u64,
-    /// Times that a broker gave up its leaderships.
+    /// Times that a broker resigned its leaderships.
     pub resignations: u64,
-    /// Reads for followers that came from a log which was cut while the disk was waited for.
+    /// Reads for followers during which the log was truncated.
     pub crossed_reads: u64,
-    /// Leaderships of partitions begun.
+    /// Times that a replica became leader.
     pub elections: u64,
-    /// Times that a follower cut off records which its leader did not have.
+    /// Times that a follower truncated records which its leader did not have.
     pub truncations: u64,
     /// Records acknowledged once they were committed (`acks=all`).
     pub acknowledgements: u64,
     /// Records acknowledged by their leaders alone (`acks=1`).
     pub acknowledgements_by_leader: u64,
-    /// Batches of idempotent producers that a leader had already.
+    /// Duplicate batches from idempotent producers that a leader detected.
     pub duplicates: u64,
     /// Reads compared with the committed history.
     pub reads: u64,
     /// Times that retention moved a leader's log start.
     pub deletions: u64,
-    /// Of those, the times that it left no record.
+    /// Times that retention deleted every record of a leader's log.
     pub emptied_logs: u64,
-    /// Times that a broker's metadata stood still.
+    /// Times that a broker's metadata stream stalled.
     pub metadata_lags: u64,
     /// Brokers that were unregistered.
     pub unregistrations: u64,
@@ -60,7 +60,7 @@ pub struct Counts {
     pub rejected_quorums: u64,
     /// Partitions that got a leader from outside their ISR and ELR.
     pub partition_recoveries: u64,
-    /// Copies that a broker set aside and kept.
+    /// Copies that a broker kept as strays.
     pub strays: u64,
     /// Copies that a broker removed.
     pub removed_copies: u64,

@@ -1,4 +1,4 @@
-//! A broker's log directories: one log a partition, of which a loss of power takes what was not synced.
+//! A broker's log directories, with one log per partition. A power loss can drop unflushed records.
 
 use std::collections::BTreeMap;
 
@@ -10,19 +10,19 @@ use replication::{EpochLookup, LogPosition, LogView};
 use storage::epochs::EpochCache;
 use storage::producers::ProducerState;
 
-/// One record; each is a batch of its own.
+/// One record. Each record is a separate batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     /// The epoch it was appended in.
     pub(crate) epoch: LeaderEpoch,
-    /// No other record has it.
+    /// A value that is unique to this record.
     pub(crate) value: i64,
-    /// Producer id and sequence, where its producer is idempotent.
+    /// The producer id and sequence, if the producer is idempotent.
     pub(crate) sequence: Option<(i64, i32)>,
 }
 
 impl Record {
-    /// Fills the offsets below the start of a log that never had their records.
+    /// A placeholder for offsets below the log start whose records this log never had.
     const ABSENT: Self = Self {
         epoch: LeaderEpoch(-1),
         value: -1,
@@ -64,40 +64,40 @@ impl Record {
 /// One replica's log. Offsets are indexes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
-    /// Those below `start` count as deleted, and only keep the others at their offsets.
+    /// Records below `start` count as deleted. They remain only so that indexes equal offsets.
     pub(crate) records: Vec<Record>,
     pub(crate) start: usize,
     pub(crate) durable: usize,
-    /// Voids flushes that began before a truncation.
+    /// Incremented to invalidate flushes in progress, for example by a truncation.
     pub(crate) generation: u64,
     pub(crate) flushing: bool,
     pub(crate) epochs: EpochCache,
-    /// What idempotent producers have written, as the product's leaders and followers keep it.
+    /// The state of idempotent producers, as the product's leaders and followers keep it.
     pub(crate) producers: ProducerState,
-    /// How many records are known to be what was committed: the checker's own.
+    /// How many records the checker has verified against the committed history.
     pub(crate) verified: usize,
-    /// Which directory it lies in.
+    /// The index of the directory that holds the log.
     pub(crate) home: usize,
     /// See `LocalCopy::was_assigned`.
     pub(crate) was_assigned: bool,
-    /// A quorum recovery has lost the entry that assigned this copy: the checker's own.
+    /// A quorum recovery has lost the entry that assigned this copy. Only the checker uses this.
     pub(crate) is_orphan: bool,
 }
 
-/// A log directory, as a broker with one or two of them has it.
+/// One of a broker's one or two log directories.
 #[derive(Debug)]
 pub(crate) struct Directory {
     pub(crate) id: DirectoryId,
-    /// It cannot be read or written: what lies in it is there, and out of reach.
+    /// The directory cannot be read or written, but its data still exists.
     pub(crate) failed: bool,
 }
 
-/// What survives a process.
+/// The state that survives a restart.
 #[derive(Debug)]
 pub(crate) struct Disk {
     pub(crate) directories: Vec<Directory>,
     pub(crate) logs: BTreeMap<TopicPartition, Log>,
-    /// Copies that are to take the place of the log, in the other directory.
+    /// Future replicas: copies in the other directory that will replace the current logs.
     pub(crate) futures: BTreeMap<TopicPartition, Log>,
     /// Copies that the metadata does not assign to the broker, and that it keeps.
     pub(crate) strays: BTreeMap<TopicPartition, Log>,
@@ -106,7 +106,7 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Blank directories.
+    /// Creates empty directories.
     pub(crate) fn new(ids: impl Iterator<Item = DirectoryId>) -> Self {
         Self {
             directories: ids.map(|id| Directory { id, failed: false }).collect(),
@@ -131,7 +131,7 @@ impl Log {
         Offset(self.records.len() as i64)
     }
 
-    /// `pretend`: a mutation by which all that was written passes for durable.
+    /// The log's offsets. With `pretend`, a mutation, all written records count as durable.
     pub(crate) fn view(&self, pretend: bool) -> LogView {
         let durable = if pretend { self.records.len() } else { self.durable };
         LogView {
@@ -170,7 +170,7 @@ impl Log {
             .follow_log_start(Offset(self.start as i64), self.end());
     }
 
-    /// Deletes everything, and continues at `start`.
+    /// Deletes all records and restarts the log at `start`.
     pub(crate) fn restart(&mut self, start: Offset) {
         self.truncate(0);
         self.start = start.0 as usize;
@@ -205,13 +205,14 @@ impl Log {
         }
     }
 
-    /// The directory has failed: what is being flushed may or may not be on it.
+    /// Invalidates flushes in progress. Their records may or may not have reached the disk.
     pub(crate) fn void_flushes(&mut self) {
         self.generation += 1;
         self.flushing = false;
     }
 
-    /// What recovery finds: epochs are read from the records, flushes of the process before are void.
+    /// Recovers the log at startup: rebuilds the epochs and producer state from the records, and invalidates the
+    /// previous process's flushes.
     pub(crate) fn recover(&mut self) {
         self.void_flushes();
         self.epochs = EpochCache::default();
@@ -225,7 +226,7 @@ impl Log {
         self.replay_producers();
     }
 
-    /// Whole batches from `from` on that end before `upper`, one record each, and the offset after them.
+    /// Reads whole one-record batches from `from` up to, but excluding, `upper`. Also returns the next offset.
     pub(crate) fn read(&self, from: usize, upper: usize, max_bytes: usize) -> (Bytes, Offset) {
         let mut bytes = Vec::new();
         let mut next = from;
@@ -241,7 +242,7 @@ impl Log {
     }
 }
 
-/// The records of batches that [`Log::read`] made.
+/// Decodes the batches that [`Log::read`] returned.
 pub(crate) fn decode(batches: Bytes) -> Vec<Record> {
     Batches::new(batches)
         .map(|batch| {
@@ -251,10 +252,10 @@ pub(crate) fn decode(batches: Bytes) -> Vec<Record> {
         .collect()
 }
 
-/// The epochs of a log, as the pure core asks for them.
+/// A log's epoch lookup for the pure core.
 pub(crate) struct Epochs<'a> {
     pub(crate) log: &'a Log,
-    /// A mutation: every position passes for a prefix of this log.
+    /// A mutation that treats every follower's log as a prefix of this one.
     pub(crate) blind: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What befalls a cluster, and how it ends.
+//! Fault injection, and the healing phase that follows it.
 
 use metadata::ClusterImage;
 use protocol::BrokerId;
@@ -9,13 +9,13 @@ use crate::message::Node;
 use crate::settings::Mutation;
 use crate::world::{Event, World, directory_id};
 
-/// A kind of fault without a weight: it comes with a second directory.
+/// A fault kind without a weight. It occurs only if brokers have a second directory.
 const FAIL_DIRECTORY: usize = usize::MAX;
-/// How many copies a record has when it is acknowledged: `min.insync.replicas`.
+/// The minimum number of copies of an acknowledged record (`min.insync.replicas`).
 const COPIES: usize = 2;
 
 impl World {
-    /// One fault, and when the next one comes.
+    /// Injects one fault and schedules the next.
     pub(crate) fn fault(&mut self) {
         if self.healing {
             return;
@@ -70,7 +70,7 @@ impl World {
                 }
             }
             Some(6) => {
-                // A controller alone, perhaps the active one: it goes on deciding what never commits.
+                // Isolates a controller. If it is the active one, it keeps making decisions that never commit.
                 for other in voters.into_iter().filter(|other| *other != controller) {
                     self.block(controller, other, span);
                     self.block(other, controller, span);
@@ -133,8 +133,8 @@ impl World {
         });
     }
 
-    /// A disk is lost, whatever else is going on: with `min.insync.replicas` 2 one of them may be, until
-    /// everything that was on it is there again.
+    /// Wipes a broker's disks, regardless of other faults. `min.insync.replicas` 2 tolerates one lost disk, so the next
+    /// one waits until the first has been rebuilt.
     pub(crate) fn wipe(&mut self, node: Node, back_after: u64) {
         if !self.may_lose_a_disk() {
             return;
@@ -157,8 +157,8 @@ impl World {
         });
     }
 
-    /// One of a broker's directories fails, under its process or while there is none, and is mended later. It
-    /// counts as a lost disk, as whose it may end.
+    /// Fails one of a broker's directories, while the broker is running or down, and schedules its repair. This counts
+    /// as a lost disk, because the directory may come back empty.
     fn fail_directory(&mut self, node: Node, span: u64) {
         if !self.may_lose_a_disk() || self.paused.contains_key(&node) {
             return;
@@ -176,7 +176,8 @@ impl World {
         self.after(span, Event::Mend(node, at, blank));
     }
 
-    /// A directory that had failed is found by the next start, with what was synced; or a blank one in its place.
+    /// Restarts the broker with the failed directory repaired. The directory keeps its flushed records, or is replaced
+    /// by an empty one.
     pub(crate) fn mend(&mut self, node: Node, at: usize, blank: bool) {
         let back_after = self.context.random.between(50, 2_000);
         self.crash(node, false, back_after);
@@ -208,8 +209,8 @@ impl World {
         !self.context.plan.operations.has_disasters() && !self.brokers.iter().any(|broker| broker.hurt)
     }
 
-    /// Whose disk was wiped or has failed, and who is in sync everywhere again: by what was decided since its last
-    /// start, for what was decided before may still be on its way into the log.
+    /// Clears `hurt` for brokers that are in sync everywhere again after a disk loss or failure. Only metadata since
+    /// the broker's last start counts, because earlier decisions may still be in flight.
     fn note_recoveries(&mut self) {
         let partitions = self.partitions();
         let reassigns = self.context.plan.reassigns || self.context.plan.balances;
@@ -225,20 +226,20 @@ impl World {
                 let known = self.truth.partition(tp);
                 known.is_some_and(|p| {
                     let lacks = p.replicas.contains(&id) && !p.isr.contains(&id);
-                    // Others may have taken its place, and not have everything yet.
+                    // Other brokers may have replaced it and still be catching up.
                     lacks || reassigns && p.isr.len() < COPIES
                 })
             });
         }
     }
 
-    /// Stops a broker, and lets nothing start it for `span` milliseconds.
+    /// Stops a broker and keeps it down for `span` milliseconds.
     pub(crate) fn keep_down(&mut self, node: Node, span: u64) {
         self.down_until.insert(node, self.context.now + span);
         self.crash(node, false, span);
     }
 
-    /// One broker's metadata stops or continues. Its session, and so its lease, goes on meanwhile.
+    /// Stalls or resumes one broker's metadata stream. Its session, and therefore its lease, is unaffected.
     pub(crate) fn toggle_metadata_lag(&mut self) {
         let was_lagging = self.context.lagging.take().is_some();
         let term = self.term;
@@ -256,7 +257,7 @@ impl World {
         self.after(next, Event::MetadataLag);
     }
 
-    /// An operator unregisters some fenced broker, which may well come back.
+    /// Unregisters a random fenced broker, which may still come back.
     pub(crate) fn unregister(&mut self) {
         if self.healing {
             return;
@@ -286,8 +287,8 @@ impl World {
         self.after(span, Event::Unblock(from, to));
     }
 
-    /// Faults end; everybody comes back who is not lost for good. `None`: the cluster became whole, by then; else which invariant does
-    /// not hold, and why.
+    /// Ends all faults and restarts every broker that is not permanently lost. Returns `None` if the cluster recovers
+    /// fully in time, and otherwise the violated invariant with a description.
     pub(crate) fn heal(&mut self) -> Option<(&'static str, String)> {
         const PATIENCE: u64 = 120_000;
         self.healing = true;

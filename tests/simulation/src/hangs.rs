@@ -1,5 +1,5 @@
-//! Disks that hang at the worst moment: while the leader that waits for one is deposed, while a setting changes, while
-//! no controller can be reached. Chance alone brings these together once in many thousand runs.
+//! Disks that hang at the worst moment: while the leader is being deposed, while a setting changes, or while no
+//! controller is reachable. Random faults alone produce these combinations once in many thousand runs.
 
 use std::collections::BTreeMap;
 
@@ -10,23 +10,23 @@ use crate::controller::Waiting;
 use crate::message::Node;
 use crate::world::{Event, World};
 
-/// How long what hangs goes on hanging.
+/// The times until which disk operations hang.
 #[derive(Debug, Default)]
 pub(crate) struct Hangs {
-    /// Reads of a leader for a follower.
+    /// A leader's reads for a follower.
     reads: BTreeMap<(Node, Node), u64>,
-    /// Images on their way to a broker's replicas.
+    /// The application of images to a broker's replicas.
     images: BTreeMap<Node, u64>,
 }
 
 impl Hangs {
-    /// Milliseconds that a read takes more.
+    /// How many more milliseconds this leader's reads for this follower hang.
     pub(crate) fn read(&self, leader: Node, follower: Node, now: u64) -> u64 {
         let until = self.reads.get(&(leader, follower));
         until.map_or(0, |until| until.saturating_sub(now))
     }
 
-    /// Likewise an image.
+    /// How many more milliseconds this broker's application of images hangs.
     pub(crate) fn image(&self, broker: Node, now: u64) -> u64 {
         self.images
             .get(&broker)
@@ -34,19 +34,19 @@ impl Hangs {
     }
 }
 
-/// What happens by and by while a disk hangs.
+/// A later step of a scenario in which a disk hangs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Hang {
     /// Reads for this follower hang too.
     Read { leader: Node, follower: Node },
-    /// The leader is fenced, and comes back at once; the follower stands still and hears nothing of it.
+    /// The leader is fenced and returns immediately. The follower is paused and does not notice.
     Replace { leader: Node, follower: Node },
-    /// The broker reaches no controller.
+    /// The broker is cut off from all controllers.
     CutOff(Node),
 }
 
 impl World {
-    /// A leader's disk begins to hang.
+    /// Makes a random leader's disk hang.
     pub(crate) fn hang(&mut self) {
         let partitions = self.partitions();
         let Some((tp, leader)) = self
@@ -61,7 +61,7 @@ impl World {
         let (now, leader) = (self.context.now, leader.get());
         match (self.context.random.between(0, 2), &followers[..]) {
             (0, &[next, ahead]) => {
-                // Who leads next has fewer records than the one that hears nothing of it.
+                // The next leader has fewer records than the follower that misses the election.
                 self.hangs.reads.insert((leader, next), now + 2_500);
                 let follower = ahead;
                 self.after(300, Event::Hang(Hang::Read { leader, follower }));
@@ -108,7 +108,7 @@ impl World {
         }
     }
 
-    /// The in-sync followers that are awake, in the order in which they are elected.
+    /// The in-sync followers that are not paused, in election order.
     fn followers(&self, tp: TopicPartition, leader: BrokerId) -> Vec<Node> {
         let known = self.truth.partition(tp).into_iter();
         let in_sync = known.flat_map(|partition| {

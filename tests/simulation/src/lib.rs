@@ -1,19 +1,20 @@
-//! A whole cluster in one thread and virtual time: the product's own decisions, image, partition and
-//! stream state machines, over a network that loses and delays, disks that lose what was not synced,
-//! directories that fail while replicas move between them and between brokers, reads and images that wait for slow disks, settings that
-//! change, and processes that die, stand still and come back. Brokers join, are drained and are lost for good. One seed is one run.
-//! Some seeds add retention, lagging metadata, unregistered brokers, voter changes and both recovery commands.
+//! A deterministic simulation of a whole cluster, in one thread and virtual time. Each seed defines one run.
+//!
+//! The network loses and delays messages, disks lose unflushed data, and slow disks delay reads and images. Directories
+//! fail while replicas move between them and between brokers. Settings change, and processes crash, pause and return.
+//! Brokers join, are drained and are lost permanently. Some seeds add retention, lagging metadata, unregistered
+//! brokers, voter changes and both recovery commands.
 //!
 //! Real: `controller::decisions` with its session tracker and its balancer, `metadata::ClusterImage::apply`,
 //! `replication::PartitionState`, `replication::streams::stream_state`, `replication::replica_removal`,
-//! `controller::voter_change`, and the pure parts of `controller::quorum_recovery`. Modelled: Raft (a list with what
-//! Raft promises), logs (records in memory with durable ends, epochs and generations), the thin shells.
+//! `controller::voter_change`, and the pure parts of `controller::quorum_recovery`. Modelled: Raft (a list with Raft's
+//! guarantees), logs (records in memory with durable offsets, epochs and generations), and the shells.
 //!
-//! # What must hold
-//! One file each in `invariants`, by the name that the literature (TLA+ models of Kafka's replication, KIP-101
-//! to KIP-966) gives it.
+//! # Invariants
+//! Most have a file in `invariants`. The names follow the literature (TLA+ models of Kafka's replication, KIP-101 to
+//! KIP-966).
 //!
-//! | Invariant | Looked at |
+//! | Invariant | Checked |
 //! |---|---|
 //! | LogMatching | after every event |
 //! | HighWatermarkMonotone | after every event |
@@ -29,20 +30,20 @@
 //! | RemovalLosesNothing | when a broker removes a copy |
 //! | ControllerCompleteness | when a controller is elected (`voters`) |
 //! | RecoveryKeepsMetadata | when the quorum is recovered (`quorum_recovery`) |
-//! | OneLeaderPerEpoch | when a replica begins to lead (`checker`) |
+//! | OneLeaderPerEpoch | when a replica becomes leader (`checker`) |
 //! | LeaderEpochsIncrease | when a record is appended (`checker`) |
 //! | InconsistentOffsets | when a record is acknowledged (`checker`) |
-//! | ConsistentRead | at every read, at leaders and followers, deposed ones too |
+//! | ConsistentRead | at every read from a leader or follower, including deposed ones |
 //! | EventuallyWriteIsAcceptedOrRejected, EventuallyWhole | within two minutes after faults end |
 //! | AcknowledgedRecordLost, AcksOneTail | in the healed cluster |
 //!
-//! What is deleted for its age has a world of its own, in which weeks pass: [`clocks`]. So have [`transactions`].
+//! There are two separate simulations: [`clocks`] for time-based retention, in which weeks pass, and [`transactions`].
 
 mod balancing;
 mod broker;
 mod checker;
 mod clients;
-// The broker's file in it has tests of its own, which run there.
+// It includes a broker source file whose unit tests run in the broker crate.
 #[cfg(not(test))]
 pub mod clocks;
 mod context;
@@ -77,18 +78,18 @@ pub use settings::{Mutation, Settings};
 
 use world::World;
 
-/// What a run came to. Equal for equal settings.
+/// The result of a run. Equal settings give equal reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// Stands for everything that happened, in order.
+    /// A hash of all events, in order.
     pub trace: u64,
-    /// What happened in it, in numbers.
+    /// The run's statistics.
     pub counts: Counts,
-    /// The invariant that broke, if one did.
+    /// The violated invariant, if any.
     pub violation: Option<Violation>,
 }
 
-/// Runs one seed: faults for a while, then healing.
+/// Runs one seed: a period of faults, followed by healing.
 pub fn run(settings: Settings) -> Report {
     let mut world = World::new(settings);
     world.run_until(world.context.plan.trouble);
@@ -111,7 +112,7 @@ pub fn run(settings: Settings) -> Report {
     }
 }
 
-/// The command that repeats a run.
+/// The command that reproduces a run.
 pub fn command(settings: Settings) -> String {
     let mutation = settings
         .mutation

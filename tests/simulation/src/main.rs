@@ -1,4 +1,4 @@
-//! Runs many seeds and prints what they came to.
+//! Runs many seeds and prints their results.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ fn mutation(name: &str) -> Result<Mutation, String> {
     known.ok_or_else(|| format!("no mutation is called {name:?}"))
 }
 
-/// What one seed came to: the invariant that broke, and a sentence.
+/// The result of one seed: the violated invariant and a description, if any.
 type Broken = Option<(&'static str, String)>;
 
 fn main() -> std::process::ExitCode {
@@ -74,14 +74,14 @@ fn main() -> std::process::ExitCode {
     std::process::ExitCode::from(u8::from(broken > 0))
 }
 
-/// Runs one seed after the other, and tells what they came to; how many broke something.
+/// Runs the seeds in order and prints the results. Returns the number of seeds that failed.
 fn run_all<C: std::fmt::Display>(
     seeds: std::ops::Range<u64>,
     counts: &mut C,
     mut run: impl FnMut(u64, &mut C) -> Broken,
 ) -> u64 {
     let began = std::time::Instant::now();
-    // How many runs each invariant has ended.
+    // The number of failed runs per invariant.
     let mut broken: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in seeds.clone() {
         let attempt = std::panic::AssertUnwindSafe(|| run(seed, counts));

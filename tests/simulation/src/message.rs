@@ -1,4 +1,4 @@
-//! What travels between nodes, and what a node asks of the world.
+//! The messages between nodes, and the actions that a node requests from the simulation.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ pub(crate) type Node = i32;
 /// The ids that controllers can have. The first three found the quorum.
 pub(crate) const CONTROLLERS: [Node; 5] = [101, 102, 103, 104, 105];
 
-/// One connection: in order within each direction, in no order beside others.
+/// One connection. Messages are ordered within each direction, but not across connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Conn(pub(crate) u64);
 
@@ -53,11 +53,11 @@ impl fmt::Debug for Snapshot {
 pub(crate) enum Message {
     /// Broker to controller: opens a session.
     Register(Box<Register>),
-    /// How far the metadata is applied, and which directories and replicas have failed.
+    /// The applied metadata offset, the failed directories and the failed replicas.
     Heartbeat(Offset, Vec<DirectoryId>, Vec<TopicPartition>),
     /// Controller to broker: the session is open.
     Registered(BrokerEpoch, LeaderEpoch),
-    /// The answer to a heartbeat: whether the broker is fenced.
+    /// The response to a heartbeat, which says whether the broker is fenced.
     State {
         fenced: bool,
     },
@@ -69,37 +69,37 @@ pub(crate) enum Message {
     Follower(StreamMessage),
     /// Leader to follower.
     Leader(Vec<PartitionUpdate>),
-    /// Leader to controller, and back; nothing comes where the outcome stays unknown.
+    /// A leader's ISR change request, followed by its response. No response arrives if the outcome is unknown.
     Alter(AlterPartitionsRequest),
     Altered(Result<Vec<AlteredPartition>, ErrorCode>),
-    /// Broker to controller, about one replica's directory, and back: the error code, or `None` where the request
-    /// was refused as a whole.
+    /// A broker's request to assign a replica's directory, followed by its response: the error code, or `None` if the
+    /// whole request was rejected.
     Assign(AssignDirectoriesRequest),
     Assigned(Option<i32>),
     /// An idempotent producer's batch: producer id, sequence and value.
     Produce(TopicPartition, i64, i32, i64),
-    /// The answer: its sequence and, where it is committed, its offset.
+    /// The response to a batch: its sequence, and its offset if it is committed.
     Produced(i32, Option<Offset>),
-    /// The connection is gone.
+    /// The connection was closed.
     Reset,
 }
 
-/// What a node asks of the world.
+/// An action that a node requests from the simulation.
 #[derive(Debug)]
 pub(crate) enum Out {
     Send(Conn, Node, Message),
-    /// The sender ends a connection.
+    /// Closes a connection.
     Close(Conn),
-    /// The log's flush ends after this many milliseconds.
+    /// Starts a flush, with the log's generation and end offset.
     Flush(TopicPartition, u64, usize),
-    /// The disk reads for a follower, on behalf of this stream.
+    /// Starts a disk read for a follower's stream.
     Read(Conn, FollowerReadRequest, Judged),
-    /// The replicas are brought in line with an image.
+    /// Starts applying an image to the replicas.
     Apply,
-    /// An unanswered request is given up.
+    /// Starts the timeout of a request.
     GiveUp(Conn),
-    /// The active controller proposes the newest entry it holds.
+    /// Schedules the commit of the controller's next proposal.
     Propose,
-    /// Asks who answers at a broker's port.
+    /// Probes a broker's port to find out which process is listening.
     Probe(controller::decisions::SessionId, Node, protocol::IncarnationId),
 }

@@ -1,8 +1,8 @@
-//! Replicas on their way to the other directory of their broker: what `replication::manager::moves` and
-//! `storage::LogManager` do, restated. The copying is no more than a moment; what can go wrong is at its end.
+//! Replica moves between a broker's two directories, reimplementing `replication::manager::moves` and
+//! `storage::LogManager`. Copying is instantaneous here, because the risks are in the final switch.
 //!
-//! A replica that is held is neither appended to nor cut, and takes no other role, from before the controller is
-//! asked to note the new directory until its answer is known. Then the copy takes the place of the log.
+//! A replica is held from before the controller is asked to record the new directory until the response is known.
+//! Meanwhile it is neither appended to nor truncated, and does not change its role. The copy then replaces the log.
 
 use metadata::PartitionRegistration;
 use protocol::grpc::v1::{AssignDirectoriesRequest, DirectoryAssignment};
@@ -14,30 +14,31 @@ use crate::context::Context;
 use crate::disk::{Disk, Log};
 use crate::message::{Conn, Message, Node, Out};
 
-/// Why the controller is to note another directory.
+/// Why the controller is asked to record another directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
-    /// The copy takes the place of the log then.
+    /// The copy replaces the log once the assignment is recorded.
     Move,
-    /// The copy's directory has failed meanwhile: the log stays the replica.
+    /// The copy's directory has failed during the move, so the original log remains the replica.
     Back,
-    /// The log lies elsewhere than the metadata has it.
+    /// The log is in a different directory than the metadata says.
     Tell,
 }
 
-/// What the controller is asked, again and again until it has answered.
+/// A directory assignment, which is retried until the controller responds.
 #[derive(Debug)]
 pub(crate) struct Asking {
     to: usize,
     purpose: Purpose,
-    /// The request that is under way.
+    /// The connection of the request in flight.
     conn: Option<Conn>,
 }
 
 impl Disk {
-    /// The log of a partition that the metadata has in the directory `assigned`, made where there is none: the rules
-    /// of `LogManager::create`. `None` where it may lie in a directory that cannot be used: nothing is built anew
-    /// while the log may come back. `expendable`: nobody counts on it, so a copy that was left alone goes.
+    /// Returns the log of a partition that the metadata places in the directory `assigned`, creating it by the rules of
+    /// `LogManager::create`. Returns `None` if the log may be in an unusable directory, because it must not be rebuilt
+    /// while it may come back. If `expendable` is set, nothing depends on this replica, so a leftover future copy is
+    /// discarded.
     pub(crate) fn log(
         &mut self,
         tp: TopicPartition,
@@ -53,7 +54,8 @@ impl Disk {
         if !self.logs.get(&tp).is_some_and(usable) {
             let copy = self.futures.remove(&tp).filter(|_| !expendable);
             let copy = copy.filter(|copy| copy.home == at);
-            // What comes back in the other directory is stray: the metadata does not name it.
+            // A log that comes back in the other directory is a stray, because the metadata does not name that
+            // directory.
             let log = copy.unwrap_or_else(|| Log {
                 home: at,
                 ..Log::default()
@@ -63,7 +65,7 @@ impl Disk {
         self.logs.get_mut(&tp)
     }
 
-    /// What the metadata means that has the replica in this directory.
+    /// The log or future copy that the metadata refers to if it assigns the replica to this directory.
     pub(crate) fn meant(&self, tp: TopicPartition, assigned: Option<DirectoryId>) -> Option<&Log> {
         let lies_there = |log: &&Log| Some(self.directories[log.home].id) == assigned;
         let copy = self.futures.get(&tp).filter(lies_there);
@@ -72,13 +74,13 @@ impl Disk {
 }
 
 impl Process {
-    /// Whether the replica rests until the controller has answered.
+    /// Whether the replica is held until the controller responds.
     pub(crate) fn holds(&self, tp: TopicPartition) -> bool {
         let asking = self.asking.get(&tp);
         asking.is_some_and(|asking| asking.purpose != Purpose::Tell)
     }
 
-    /// Asks what was not asked yet, or was not answered.
+    /// Sends every directory assignment that has no request in flight.
     pub(crate) fn ask(&mut self, me: Node, disk: &Disk, context: &mut Context) {
         let (Some(controller), Some(epoch)) = (self.controller(), self.my_epoch) else {
             return;
@@ -111,7 +113,7 @@ fn request(
 }
 
 impl Broker {
-    /// One of the replicas begins to move, where every directory can be used.
+    /// Starts moving a random replica, if all directories are usable.
     pub(crate) fn begin_move(&mut self, context: &mut Context) {
         let Some(process) = &mut self.process else { return };
         if self.disk.directories.iter().any(|directory| directory.failed) {
@@ -143,19 +145,19 @@ impl Broker {
         process.ask(self.id, &self.disk, context);
     }
 
-    /// Whether the replica rests. A broker that is careless by a mutation lets it go on.
+    /// Whether the replica is held for a move. The `careless` mutation never holds it.
     pub(crate) fn is_held(&self, tp: TopicPartition) -> bool {
         !self.careless && self.process.as_ref().is_some_and(|process| process.holds(tp))
     }
 
-    /// Whether the replica may take the role that the metadata gives it: it lies where it is said to lie, or has had
-    /// a role before. The controller is told where else it lies.
+    /// Whether the replica may take the role that the metadata gives it. It must be in its assigned directory, or have
+    /// had a role before. If it is in another directory, the controller is notified.
     pub(crate) fn may_take_role(&mut self, tp: TopicPartition, record: &PartitionRegistration) -> bool {
         let (Some(process), Some(log)) = (&mut self.process, self.disk.logs.get(&tp)) else {
             return false;
         };
         if record.directory_of(BrokerId(self.id)) == Some(self.disk.directories[log.home].id) {
-            // A copy of an earlier run is none any more.
+            // Discards a future copy left by an earlier run.
             self.disk.futures.remove(&tp);
             return true;
         }
@@ -168,7 +170,7 @@ impl Broker {
         replica.is_some_and(|replica| !matches!(replica.state.role(), Role::Unassigned))
     }
 
-    /// An answer about a directory, or none; false where it is about something else.
+    /// Handles the response to a directory assignment, or its timeout. Returns false for any other message.
     pub(crate) fn hear_assigned(&mut self, conn: Conn, message: &Message, context: &mut Context) -> bool {
         let Some(process) = &mut self.process else {
             return false;
@@ -182,14 +184,14 @@ impl Broker {
         };
         asking.conn = None;
         let Message::Assigned(Some(code)) = message else {
-            // Nobody knows: it is asked again.
+            // The outcome is unknown, so the request is retried.
             return true;
         };
         let (noted, purpose) = (*code == 0, asking.purpose);
         let fits = |log: Option<&Log>| log.is_some_and(|log| !self.disk.directories[log.home].failed);
         let (log_fits, copy_fits) = (fits(self.disk.logs.get(&tp)), fits(self.disk.futures.get(&tp)));
         match purpose {
-            // The log's own directory failed meanwhile: the next start takes what it finds.
+            // The log's own directory has failed meanwhile. The next start uses whichever copy it finds.
             Purpose::Move | Purpose::Back if !log_fits => {}
             Purpose::Move if noted && copy_fits => {
                 if let Some(mut copy) = self.disk.futures.remove(&tp) {
@@ -213,7 +215,7 @@ impl Broker {
         }
         process.asking.remove(&tp);
         process.moved.insert(tp);
-        // What the metadata has said meanwhile.
+        // Applies the metadata changes that arrived meanwhile.
         self.take_roles(context);
         self.pump(context);
         true

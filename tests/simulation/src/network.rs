@@ -1,5 +1,5 @@
-//! The network: connections that are in order within each direction, lose what was under way when they
-//! break, and are found to be broken by and by.
+//! The simulated network. Connections are ordered within each direction. A broken connection drops messages, and its
+//! ends notice after a delay.
 
 use controller::decisions::{ProbeResult, SessionId};
 use protocol::{IncarnationId, LeaderEpoch};
@@ -36,7 +36,7 @@ impl World {
         }
     }
 
-    /// A controller that is not active says so.
+    /// Sends the error response of a controller that is not active.
     pub(crate) fn refuse(&mut self, conn: Conn, me: Node, to: Node, message: &Message) {
         let answer = match message {
             Message::Register(_) => Message::Ended(crate::message::Ended::NotActive),
@@ -95,7 +95,7 @@ impl World {
         self.break_off(conn, 50);
     }
 
-    /// Nothing is sent on the connection any more; both ends find out by and by.
+    /// Breaks a connection. Nothing more is sent on it, and both ends notice after a delay.
     pub(crate) fn break_off(&mut self, conn: Conn, within: u64) {
         let Some(&(a, b)) = self.ends.get(&conn) else {
             return;

@@ -12,7 +12,7 @@ use crate::world::{Event, World};
 /// How long producers pause so that retention can empty every replica (ms).
 const QUIET: u64 = 1_500;
 
-/// The course of one loss of a partition's in-sync replicas.
+/// The steps of a scenario in which a partition loses its in-sync replicas.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PartitionLoss {
     /// One replica goes down, and falls behind.
@@ -23,7 +23,7 @@ pub(crate) enum PartitionLoss {
     Expire(TopicPartition),
     /// The other replicas go down as the stale one comes back.
     Lose(TopicPartition, Node),
-    /// The operator runs the command, and tries so many more times if it has no effect.
+    /// The operator runs the command, with this many retries in case it has no effect.
     Recover(TopicPartition, u32),
 }
 
@@ -79,8 +79,8 @@ impl World {
         self.after(span, Event::PartitionLoss(PartitionLoss::Lose(tp, stale.get())));
     }
 
-    /// Asks the controller to elect the best replica that answers, if the partition has no leader. The ranking is the
-    /// command's: the latest epoch, then the longest log.
+    /// Asks the controller to elect the best responding replica, if the partition has no leader. Like the command, it
+    /// ranks by the latest epoch, then by the longest log.
     fn recover_partition(&mut self, tp: TopicPartition) {
         let partition = self
             .truth

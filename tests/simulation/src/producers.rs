@@ -1,13 +1,12 @@
-//! Idempotent producers: each writes to one partition, has at most five batches under way, and repeats
-//! what was not answered, from the first one on, after every error, silence or broken connection.
+//! Idempotent producers. Each writes to one partition and has at most five batches in flight. After every error,
+//! timeout or broken connection, it resends all unacknowledged batches in order.
 //!
-//! Until its first batch is acknowledged a producer has no second one under way, which real clients do not care
-//! about. A leader that knows nothing of a producer takes any sequence, as Kafka's does up to 4.4 (it cannot tell
-//! such a producer from one whose records retention has deleted, KIP-360). So where a first batch is refused
-//! (another leads, the ISR is too small) and the second one, under way behind it, arrives when that has passed, the
-//! second is taken and the first one's repetitions are out of order for ever: the client gives it up in the end and
-//! reports it as failed (KAFKA-14359, KAFKA-15591). Once one batch is acknowledged it is committed, and every later
-//! leader knows the producer. [`Mutation::EagerProducers`] takes the caution away.
+//! Unlike real clients, a producer has only one batch in flight until its first is acknowledged. A leader accepts any
+//! sequence from an unknown producer, as Kafka does up to 4.4, because it cannot tell a new producer from one whose
+//! records retention has deleted (KIP-360). Suppose the first batch is rejected (wrong leader, or ISR too small) and
+//! the second arrives after the condition has cleared. The second is then accepted, and every retry of the first is out
+//! of order, until the client reports it as failed (KAFKA-14359, KAFKA-15591). Once a batch is acknowledged it is
+//! committed, and every later leader knows the producer. [`Mutation::EagerProducers`] removes this precaution.
 
 use std::collections::VecDeque;
 
@@ -19,28 +18,28 @@ use crate::world::{Event, World};
 
 /// The first producer's node number.
 pub(crate) const FIRST: Node = 201;
-/// As many as a leader recognises when they are repeated.
+/// The number of recent batches for which a leader detects duplicates.
 const IN_FLIGHT: i32 = 5;
-/// After so long without an answer (ms) everything is asked again on another connection.
+/// The request timeout (ms), after which all batches are resent on a new connection.
 const PATIENCE: u64 = 1_500;
 
-/// A producer, and what it waits for.
+/// A producer and its unacknowledged batches.
 pub(crate) struct Producer {
     node: Node,
     id: i64,
     pub(crate) tp: TopicPartition,
     next: i32,
     acknowledged: bool,
-    /// Sequences and values without an answer, in order.
+    /// The sequences and values of unacknowledged batches, in order.
     pub(crate) unanswered: VecDeque<(i32, i64)>,
     conn: Option<(Conn, Node)>,
-    /// How many of the unanswered ones went out on this connection.
+    /// How many of the unacknowledged batches were sent on this connection.
     sent: usize,
     heard: u64,
 }
 
 impl World {
-    /// One producer looks around.
+    /// Runs one step of a producer: adds a batch, checks the timeout, and sends.
     pub(crate) fn produce(&mut self, node: Node) {
         let delay = self.context.random.between(1, 2 * self.context.plan.write_every);
         self.after(delay, Event::Produce(node));
@@ -51,7 +50,7 @@ impl World {
         let known = self.producers.iter().position(|p| p.node == node);
         let known = known.filter(|&at| partitions.contains(&self.producers[at].tp));
         let at = known.unwrap_or_else(|| {
-            // Its topic was deleted, or it is the first one: another producer takes its place.
+            // Creates a producer, either for the first time or because the previous one's topic was deleted.
             self.producers.retain(|p| p.node != node);
             self.producers.push(Producer {
                 node,
@@ -103,7 +102,7 @@ impl World {
         producer.sent = producer.unanswered.len();
     }
 
-    /// A leader answers a producer, or its connection is gone.
+    /// Handles a leader's response to a producer, or the loss of its connection.
     pub(crate) fn answered(&mut self, node: Node, conn: Conn, message: &Message) {
         let (producers, context) = (&mut self.producers, &mut self.context);
         let current = |p: &&mut Producer| p.node == node && p.conn.is_some_and(|(open, _)| open == conn);

@@ -1,5 +1,5 @@
-//! What a leader does with a client's write, and when it answers: the shell of `replication::Partition`
-//! around `PartitionState` and `storage::ProducerState`.
+//! How a leader appends and acknowledges a client's write. This models the shell of `replication::Partition` around
+//! `PartitionState` and `storage::ProducerState`.
 
 use protocol::{LeaderEpoch, Offset, TopicPartition};
 use storage::producers::SequenceCheck;
@@ -10,7 +10,7 @@ use crate::disk::Record;
 use crate::message::{Conn, Message, Node};
 use crate::settings::Mutation;
 
-/// What must be true before a write is answered.
+/// The condition for acknowledging a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Acks {
     /// `acks=1`: durable at the leader.
@@ -19,18 +19,18 @@ pub(crate) enum Acks {
     All,
 }
 
-/// A write that is in the log and was not answered yet.
+/// A write that is in the log and has not been acknowledged yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Waiting {
     record: Record,
     at: Offset,
     pub(crate) acks: Acks,
-    /// Where the answer goes, if its client is one that listens.
+    /// Where to send the response, if the client expects one.
     answer: Option<(Conn, Node)>,
 }
 
 impl Replica {
-    /// Answers everybody who waits for no more than this: the high watermark, or the durable end.
+    /// Acknowledges the writes with these `acks` below `to`, which is the high watermark or the durable offset.
     pub(crate) fn release(
         &mut self,
         me: Node,
@@ -49,7 +49,7 @@ impl Replica {
         }
     }
 
-    /// Answers that these writes were not acknowledged: whether they will be committed is not known.
+    /// Fails the matching writes. They may still be committed later.
     pub(crate) fn reject(&mut self, me: Node, these: impl Fn(&Waiting) -> bool, context: &mut Context) {
         let all = std::mem::take(&mut self.waiting);
         let (rejected, waiting): (Vec<_>, _) = all.into_iter().partition(these);
@@ -77,14 +77,14 @@ impl Waiting {
 }
 
 impl Broker {
-    /// The epoch in which this broker takes writes of these `acks`, if it does.
+    /// The leader epoch, if this broker currently accepts writes with these `acks`.
     fn takes(&self, tp: TopicPartition, acks: Acks) -> Option<LeaderEpoch> {
         let state = &self.process.as_ref()?.replicas.get(&tp)?.state;
         let epoch = state.check_append(None).ok().filter(|_| !self.is_held(tp))?;
         (acks == Acks::Leader || !state.is_under_min_isr()).then_some(epoch)
     }
 
-    /// A write of a client that does not wait for the answer.
+    /// Handles a write from a client that does not wait for the response.
     pub(crate) fn produce(&mut self, tp: TopicPartition, value: i64, acks: Acks, context: &mut Context) {
         if let Some(epoch) = self.takes(tp, acks) {
             let record = Record {
@@ -96,7 +96,7 @@ impl Broker {
         }
     }
 
-    /// A write of an idempotent producer, which waits for the answer and may ask again.
+    /// Handles a write from an idempotent producer, which waits for the response and may retry.
     pub(crate) fn produce_in_sequence(
         &mut self,
         (conn, from): (Conn, Node),
@@ -169,7 +169,7 @@ impl Broker {
         self.pump(context);
     }
 
-    /// A flush has ended: what is durable here is acknowledged to those who asked for no more.
+    /// Acknowledges the `acks=1` writes that a flush has made durable.
     pub(crate) fn release_durable(&mut self, tp: TopicPartition, context: &mut Context) {
         let me = self.id;
         let (Some(process), Some(log)) = (&mut self.process, self.disk.logs.get(&tp)) else {

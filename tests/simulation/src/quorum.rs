@@ -1,5 +1,6 @@
-//! Raft by what it promises: one committed log, the tail of a deposed leader kept or lost, deposed leaders
-//! that do not know it yet, and proposals that it refuses and later ones that it takes in the same term.
+//! Models Raft by its guarantees. There is one committed log. A deposed leader's tail may be kept or lost, and the
+//! leader may not know yet that it is deposed. A proposal may be rejected while later ones in the same term are
+//! accepted.
 
 use metadata::{AppliedEntry, ClusterImage, records};
 use protocol::grpc::v1::{MetadataEntry, metadata_record::Record};
@@ -28,7 +29,7 @@ impl World {
         contradictions
     }
 
-    /// Tells the checker of deleted topics and of elections that give up records, if the entry had an effect.
+    /// Notifies the checker of deleted topics and unclean elections, if the entry had an effect.
     fn note_losses(&mut self, before: &ClusterImage, entry: &MetadataEntry) {
         let checker = &mut self.context.checker;
         let deleted = before
@@ -54,7 +55,7 @@ impl World {
         }
     }
 
-    /// Appends what the controller has proposed, where Raft has taken it.
+    /// Appends the controller's proposal, unless Raft has rejected it.
     fn append_proposal(&mut self, at: usize, proposal: &Proposal) {
         let Some(entry) = proposal.entry.clone().filter(|_| !proposal.refused) else {
             return;
@@ -71,7 +72,7 @@ impl World {
         ClaimId(uuid::Uuid::from_u128(u128::from(self.context.fresh())))
     }
 
-    /// A controller sees that a proposal was refused. Those behind it may be in the log already.
+    /// Writes a new claim after a controller notices a rejected proposal. Later proposals may already be in the log.
     fn claim_again(&mut self, at: usize, refused: Proposal) {
         let mut lost = vec![refused];
         lost.extend(std::mem::take(&mut self.actives[at].in_flight));
@@ -110,8 +111,8 @@ impl World {
         active.settle(proposal.waiting, &self.log, &mut self.context);
     }
 
-    /// A new leader of the quorum: the deposed one's tail is kept to some point, or lost; the deposed one
-    /// finds out later.
+    /// Elects a new quorum leader. A random prefix of the deposed leader's tail is kept, and that leader finds out
+    /// later.
     pub(crate) fn elect(&mut self) {
         if self.quorum.is_lost {
             return;
@@ -137,7 +138,7 @@ impl World {
         let claim = self.fresh_claim();
         self.append(self.term, records::claim_entry(claim));
         if let Some(entry) = left_over.filter(|_| self.context.random.chance(20)) {
-            // More than Raft would do: an entry of an earlier claim behind a later one has no effect.
+            // Raft would not do this. It checks that an entry of an earlier claim has no effect after a later claim.
             self.append(self.term, entry);
         }
         self.replicate_from(node);

@@ -19,17 +19,17 @@ use crate::message::{CONTROLLERS, Entry, Node};
 use crate::voters::Quorum;
 use crate::world::{Event, World};
 
-/// How long the operator waits before trying again (ms).
+/// How long the operator waits before retrying (ms).
 const RETRY: u64 = 700;
 /// The operator's wall clock when a run begins. A recovery raises leader epochs by the seconds that have passed.
 const WALL_CLOCK_START_MS: i64 = 1_800_000_000_000;
 /// Runs compress time: what an operator does in a virtual second takes a real minute.
 const OPERATOR_SLOWDOWN: i64 = 60;
 
-/// The course of one loss of the quorum.
+/// The steps of a scenario in which the quorum is lost.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum QuorumLoss {
-    /// One broker goes down, and misses what follows.
+    /// One broker goes down and misses the following changes.
     Begin,
     /// The metadata changes in a way that matters: a topic is replaced, or a partition gets other replicas.
     Change,
@@ -43,7 +43,7 @@ pub(crate) enum QuorumLoss {
     Override,
 }
 
-/// What the command has written for the controller's start.
+/// The state that the command has written for the recovered controller's start.
 pub(crate) struct Recovered {
     image: ClusterImage,
     pending: PendingRecovery,
@@ -111,7 +111,7 @@ impl World {
         self.after(delay, Event::QuorumLoss(QuorumLoss::Recover { survivor }));
     }
 
-    /// What the command finds out about each broker.
+    /// The state of each broker, as the command's probes find it.
     fn probe_brokers(&self) -> BTreeMap<BrokerId, NodeState> {
         let states = self.brokers.iter().map(|broker| {
             let stored = &broker.disk.metadata;
@@ -168,8 +168,8 @@ impl World {
             time_ms: WALL_CLOCK_START_MS + self.context.now as i64 * OPERATOR_SLOWDOWN,
         };
         let mut image = recovered_image(&base, recovery, self.term.next()).expect("the epochs have room");
-        // The product skips that many offsets to get past those that it does not know of. Here all are known, and they
-        // are indexes, so the gap is closed again.
+        // The product skips a random number of offsets to get past any that it does not know. Here all offsets are
+        // known and serve as indexes, so the gap is closed again.
         let start = Offset(self.log.len() as i64 + 1);
         image.offset = Some(start);
         image.recoveries.pop();

@@ -1,7 +1,7 @@
-//! The only source of chance: one sequence for each seed, the same on every machine and for ever
-//! (SplitMix64), so that a seed in a report stays worth something.
+//! The only source of randomness (SplitMix64). Each seed gives the same sequence on every machine and in every version,
+//! so that a reported seed stays reproducible.
 
-/// A sequence of numbers.
+/// A deterministic random number generator.
 #[derive(Clone, Debug)]
 pub(crate) struct Random(u64);
 
@@ -18,17 +18,17 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number from `low` to `high`, both possible.
+    /// A number from `low` to `high`, inclusive.
     pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.next() % (high - low + 1)
     }
 
-    /// True `percent` times in a hundred.
+    /// True with a probability of `percent` percent.
     pub(crate) fn chance(&mut self, percent: u64) -> bool {
         self.next() % 100 < percent
     }
 
-    /// One of them; `None` of none.
+    /// A random element, or `None` if the slice is empty.
     pub(crate) fn pick<T: Copy>(&mut self, from: &[T]) -> Option<T> {
         if from.is_empty() {
             return None;

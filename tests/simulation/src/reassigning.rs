@@ -1,4 +1,4 @@
-//! Replicas are exchanged for others while everything else goes on, and now and then that is cancelled.
+//! Reassigns partitions alongside the other faults, and sometimes cancels a reassignment.
 
 use controller::decisions::{self, Outcome, View};
 use metadata::records;
@@ -11,11 +11,11 @@ use protocol::grpc::v1::{
 use crate::controller::Waiting;
 use crate::world::{Event, World};
 
-/// With as many replicas two must have each record: one disk may be lost.
+/// The minimum number of replicas. With three, two have each acknowledged record, so one disk may be lost.
 const FEWEST: u64 = 3;
 
 impl World {
-    /// Some partition gets other replicas, and the next one after a while.
+    /// Reassigns a random partition and schedules the next reassignment.
     pub(crate) fn reassign(&mut self) {
         if self.healing {
             return;
@@ -61,11 +61,11 @@ impl World {
         active.decide(&mut self.context, decision, |()| Waiting::Nobody);
     }
 
-    /// Three brokers or more, in any order.
+    /// Picks three or more brokers in random order.
     fn draw_replicas(&mut self) -> BrokerIds {
         let random = &mut self.context.random;
         let mut left: Vec<i32> = (1..=self.context.plan.brokers).collect();
-        // Where a broker may be lost for good, another one must be left to take its place.
+        // If a broker may be lost permanently, a spare one must remain to replace it.
         let most = self.context.plan.founders() as u64;
         let count = random.between(FEWEST.min(most), most);
         let mut ids = Vec::new();
@@ -78,7 +78,7 @@ impl World {
     }
 }
 
-/// Every node knows what this version may write.
+/// Finalizes the `metadata.version` that allows reassignments.
 pub(crate) fn finalize() -> Outcome<()> {
     let feature = FeatureRecord {
         name: METADATA_VERSION.to_owned(),

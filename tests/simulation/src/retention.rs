@@ -49,7 +49,7 @@ impl Broker {
         }
     }
 
-    /// Deletes the replica's records below `start`; whether there were any.
+    /// Deletes the replica's records below `start`. Returns whether any were deleted.
     pub(crate) fn advance_log_start(&mut self, tp: TopicPartition, start: Offset) -> bool {
         let is_held = self.is_held(tp);
         let (Some(process), Some(log)) = (&mut self.process, self.disk.logs.get_mut(&tp)) else {

@@ -20,7 +20,7 @@ use crate::settings::Mutation;
 
 const WINDOW: u64 = 4_096;
 
-/// A stream from a follower.
+/// A replication stream from a follower.
 pub(crate) struct Serving {
     follower: Node,
     epoch: BrokerEpoch,
@@ -29,7 +29,7 @@ pub(crate) struct Serving {
     heard: u64,
 }
 
-/// What a read for a follower was allowed by.
+/// The state of the log when a read for a follower was validated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Judged {
     generation: u64,
@@ -127,7 +127,7 @@ impl Broker {
         })
     }
 
-    /// Whether a read for a follower is allowed, and by what. The disk comes later.
+    /// Validates a read for a follower. The disk read happens later.
     fn judge(&self, order: &FollowerReadRequest) -> Result<Judged, ErrorCode> {
         let leading = self.leading(order.partition)?;
         if leading.leader_epoch != order.leader_epoch {
@@ -144,8 +144,8 @@ impl Broker {
         })
     }
 
-    /// The disk has read for a follower: what the log has by now. It counts if the log was not cut since the read
-    /// was allowed.
+    /// Completes a disk read for a follower with the log's current contents. They are used only if the log was not
+    /// truncated since the read was validated.
     pub(crate) fn read_done(
         &mut self,
         conn: Conn,
@@ -175,7 +175,7 @@ impl Broker {
         self.pump(context);
     }
 
-    /// A message on a replication stream.
+    /// Handles a message on a replication stream.
     pub(crate) fn hear_stream(&mut self, from: Node, conn: Conn, message: Message, context: &mut Context) {
         let now = context.now;
         let Some(process) = &mut self.process else { return };
@@ -300,7 +300,7 @@ impl Broker {
         }
     }
 
-    /// Has every stream do what there is to do, until nothing moves any more.
+    /// Drives all streams until none makes progress.
     pub(crate) fn pump(&mut self, context: &mut Context) {
         self.assign(context);
         loop {
@@ -331,7 +331,7 @@ impl Broker {
         self.speak(context);
     }
 
-    /// Whom each replica follows now: streams are told what has changed.
+    /// Updates the streams with each replica's current leader.
     fn assign(&mut self, context: &mut Context) {
         let now = context.now;
         let Some(process) = &mut self.process else { return };
@@ -364,7 +364,7 @@ impl Broker {
         process.followed = wanted;
     }
 
-    /// What streams want of the logs.
+    /// Executes the streams' pending log operations. Returns whether there were any.
     fn work(&mut self, context: &mut Context) -> bool {
         let mut worked = false;
         let leaders: Vec<Node> = self
@@ -460,10 +460,10 @@ impl Broker {
         true
     }
 
-    /// The rules of `Partition::truncate_for` and `Partition::restart_at`.
+    /// Truncates or restarts a log by the rules of `Partition::truncate_for` and `Partition::restart_at`.
     fn mend(&mut self, work: &RepairWork, context: &mut Context) -> bool {
         let tp = work.partition;
-        // To cut a log takes a little room.
+        // Truncation needs a little disk space.
         let is_full = context.now < self.full_until;
         if !self.follows(tp, work.leader_epoch) || self.is_held(tp) || is_full {
             return false;
@@ -504,7 +504,7 @@ impl Broker {
         true
     }
 
-    /// Opens streams and says what there is to say.
+    /// Opens streams to the leaders and sends their pending messages.
     fn speak(&mut self, context: &mut Context) {
         let now = context.now;
         let me = self.id;

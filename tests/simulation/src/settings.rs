@@ -1,46 +1,46 @@
-//! What one run is made of.
+//! The parameters of a run.
 
 use std::time::Duration;
 
 use crate::random::Random;
 
-/// A fault put into the simulation's own adapter, to prove that the invariants notice; the last one is a habit
-/// of clients.
+/// A bug injected into the simulation's own adapter, to prove that the invariants detect it. The last variant is a
+/// client behaviour instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
-    /// Replicas report as durable what they have only written; power fails.
+    /// Replicas report unflushed records as durable, so a power loss drops them.
     AcksUnsynced,
-    /// A leader takes every follower's log for a prefix of its own: nobody truncates.
+    /// A leader treats every follower's log as a prefix of its own, so no follower truncates.
     SkipsTruncation,
-    /// A broker whose disk was wiped presents the directory that it had.
+    /// A broker whose disk was wiped presents its old directory id.
     KeepsDirectory,
-    /// A leader acknowledges `acks=all` once it has the record itself: the ISR is not asked.
+    /// A leader acknowledges `acks=all` once it has flushed the record, without waiting for the ISR.
     AcksAlone,
-    /// A leader appends what an idempotent producer repeats.
+    /// A leader appends the duplicates that an idempotent producer resends.
     ForgetsSequences,
-    /// A replica is appended to while the controller is asked to note the directory of its copy.
+    /// A replica accepts appends while the controller is asked to record the directory of its copy.
     AppendsWhileAsking,
-    /// A read for a follower is not bound to the history that it was judged by, and followers take records of later
+    /// A read for a follower is not discarded after a concurrent truncation, and followers accept records from later
     /// epochs than their leader's.
     ReadsAnotherHistory,
-    /// A leader goes by the controller's answer about its ISR before the metadata has brought the settings by which
-    /// that was decided.
+    /// A leader applies the ISR from the controller's response before the metadata has delivered the settings behind
+    /// that decision.
     AdoptsAnswers,
-    /// An image that was being applied when the broker gave up its leaderships makes leaders all the same.
+    /// An image that was being applied when the broker resigned can still make it a leader.
     LeadsByOldImages,
-    /// Entries of the metadata log have no numbers: what was decided on a refused one has an effect.
+    /// Metadata entries have no sequence numbers, so an entry that depends on a rejected one takes effect.
     Unnumbered,
     /// A broker deletes every copy that its metadata does not assign to it.
     RemovesUnassignedCopies,
     /// Neither a leader nor a follower's stream looks at where the follower's log starts.
     IgnoresFollowerLogStart,
-    /// Idempotent producers have five batches under way before their first one is acknowledged. Nothing is
-    /// wrong with that; see `producers` for what comes of it by Kafka's rules.
+    /// Idempotent producers have five batches in flight before their first is acknowledged. This is legal; `producers`
+    /// describes its consequences under Kafka's rules.
     EagerProducers,
 }
 
 impl Mutation {
-    /// All of them.
+    /// All mutations.
     pub const ALL: [Self; 13] = [
         Self::AcksUnsynced,
         Self::SkipsTruncation,
@@ -77,16 +77,16 @@ impl Mutation {
     }
 }
 
-/// One run: everything else follows from it.
+/// The settings that fully determine a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Where every choice comes from.
+    /// The seed for every random choice.
     pub seed: u64,
-    /// The fault in the adapter; none, to test the product.
+    /// The bug to inject, or `None` to test the product.
     pub mutation: Option<Mutation>,
 }
 
-/// Seeds below it are the runs that they were before replicas moved between brokers: the controls are found in them.
+/// Seeds below this have no reassignments and keep their earlier runs, in which the tests detect the mutations.
 const FIRST_THAT_REASSIGNS: u64 = 100;
 const FIRST_THAT_BALANCES: u64 = 125;
 /// From here on, every odd seed has [`Operations`].
@@ -94,37 +94,37 @@ const FIRST_WITH_OPERATIONS: u64 = 150;
 /// Added to the duration of faults, so that a disaster and its recovery fit in (ms).
 const DISASTER_MS: u64 = 15_000;
 
-/// The run's parameters, drawn anew for each seed: some runs see one kind of fault often and another
-/// never, which finds more than the same mixture every time.
+/// The run's parameters, drawn for each seed. Some runs see one kind of fault often and another never, which finds more
+/// bugs than a fixed mixture.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) brokers: i32,
     pub(crate) topics: u64,
     pub(crate) lag_max: Duration,
-    /// How long faults go on (ms).
+    /// The duration of the fault phase (ms).
     pub(crate) trouble: u64,
-    /// The longest ordinary delay on the network and of a flush (ms).
+    /// The maximum normal network delay and flush time (ms).
     pub(crate) delay: u64,
     pub(crate) flush: u64,
-    /// The longest ordinary read for a follower, and the longest way of an image to the replicas (ms).
+    /// The maximum normal time to read for a follower, and to apply an image (ms).
     pub(crate) read: u64,
     pub(crate) apply: u64,
-    /// Between two faults, at most (ms).
+    /// The maximum interval between faults (ms).
     pub(crate) fault_every: u64,
-    /// Between two writes, at most (ms).
+    /// The maximum interval between writes (ms).
     pub(crate) write_every: u64,
-    /// How many of a hundred ordinary writes are content with `acks=1`.
+    /// The percentage of non-idempotent writes that use `acks=1`.
     pub(crate) acks_one: u64,
-    /// Idempotent producers.
+    /// The number of idempotent producers.
     pub(crate) producers: i32,
     /// Weight of each kind of fault.
     pub(crate) weights: [u64; 10],
-    /// Log directories of each broker, of which one may fail.
+    /// The number of log directories per broker. If there are two, one may fail.
     pub(crate) directories: usize,
-    /// Whether partitions get other replicas now and then.
+    /// Whether partitions are reassigned periodically.
     pub(crate) reassigns: bool,
-    /// Whether the balancer runs: then the last broker joins late, and one is lost for good.
+    /// Whether the balancer runs. If so, the last broker joins late, and one broker is lost permanently.
     pub(crate) balances: bool,
     pub(crate) operations: Operations,
 }
@@ -163,7 +163,8 @@ impl Operations {
         }
     }
 
-    /// Whether the operator may give up records. No disk is lost in such a run, so that every loss has one cause.
+    /// Whether the operator may accept a loss of records. No disk is lost in such a run, so that every loss has one
+    /// cause.
     pub(crate) fn has_disasters(self) -> bool {
         self.quorum_loss || self.partition_loss
     }
@@ -172,7 +173,7 @@ impl Operations {
 impl Plan {
     pub(crate) fn draw(seed: u64, random: &mut Random) -> Self {
         let lag = random.pick(&[1_000, 3_000, 10_000]).unwrap_or(10_000);
-        // From a sequence of its own, so that a seed keeps its other choices.
+        // Uses a separate generator, so that a seed's other choices stay the same.
         let mut disks = Random::new(seed.rotate_left(32) ^ 0x5d);
         let brokers = random.between(3, 4) as i32;
         let operations = Operations::draw(seed);
@@ -191,7 +192,7 @@ impl Plan {
             acks_one: random.pick(&[0, 20, 60]).unwrap_or(0),
             producers: random.between(0, 3) as i32,
             weights: std::array::from_fn(|_| random.pick(&[0, 1, 4]).unwrap_or(1)),
-            // From a sequence of its own: a seed with one directory is the run that it was before there were two.
+            // Uses a separate generator, so that seeds with one directory keep their earlier runs.
             directories: Random::new(!seed).between(1, 2) as usize,
             reassigns: seed >= FIRST_THAT_REASSIGNS && Random::new(seed.rotate_left(16) ^ 0x2a).chance(50),
             balances: seed >= FIRST_THAT_BALANCES
@@ -212,7 +213,7 @@ impl Plan {
         plan
     }
 
-    /// Brokers that are there from the beginning.
+    /// The number of brokers that run from the beginning.
     pub(crate) fn founders(&self) -> i32 {
         self.brokers - i32::from(self.balances)
     }

@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::settings::Mutation;
 
 impl Broker {
-    /// Removes copies, sets them aside, or takes them back, as `image` requires.
+    /// Removes copies, marks them as strays, or restores them, as `image` requires.
     pub(crate) fn sort_copies(&mut self, image: &ClusterImage, context: &mut Context) {
         let in_use = std::mem::take(&mut self.disk.logs).into_iter();
         let strays = std::mem::take(&mut self.disk.strays).into_iter();

@@ -17,7 +17,7 @@ use crate::world::{Event, World};
 /// The fewest voters that an operator leaves on purpose.
 const FEWEST: usize = 2;
 
-/// What the controllers have on their disks.
+/// The state on the controllers' disks.
 pub(crate) struct Quorum {
     /// Every committed membership, oldest first.
     memberships: Vec<Membership>,
@@ -25,7 +25,7 @@ pub(crate) struct Quorum {
     disks: BTreeMap<Node, ControllerDisk>,
     /// All controllers are gone, and no recovery is active yet.
     pub(crate) is_lost: bool,
-    /// Connections of lost controllers: what was under way on them never arrives.
+    /// Connections of lost controllers. Their in-flight messages never arrive.
     pub(crate) severed: BTreeSet<Conn>,
     /// The image that the last recovery started the log with.
     pub(crate) snapshot: Option<ClusterImage>,
@@ -87,7 +87,7 @@ impl World {
         self.reaches_majority_of(node, self.quorum.members())
     }
 
-    /// The members that the leader reaches get its whole log.
+    /// Copies the leader's whole log to the members that it can reach.
     pub(crate) fn replicate_from(&mut self, leader: Node) {
         let log = (self.log.len(), self.quorum.memberships.len());
         let members = self.quorum.members().clone();
@@ -156,7 +156,7 @@ impl World {
             .filter(|(_, disk)| ids.contains(&disk.raft_id));
         let voters: Vec<Node> = voters.map(|(&node, _)| node).collect();
         if !voters.contains(&leader) {
-            // A leader does not remove itself: it hands over, and the operator asks again.
+            // A leader does not remove itself. It transfers leadership, and the operator retries.
             return self.elect();
         }
         self.context.checker.counts.voter_changes += u64::from(voters != self.context.voters);
@@ -190,7 +190,7 @@ impl World {
         }
     }
 
-    /// The founders' ids in Raft are their node ids; no other disk has one of those.
+    /// Returns a new Raft id. It never clashes with the initial voters' ids, which are their node ids.
     pub(crate) fn fresh_raft_id(&mut self) -> u64 {
         self.context.fresh() | 1 << 63
     }

@@ -1,4 +1,4 @@
-//! The world of one run: virtual time, the network, Raft's promises, and what befalls them.
+//! The state and event loop of one run: virtual time, the network, the Raft model and the faults.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -23,15 +23,15 @@ use crate::serving::Judged;
 use crate::settings::{Mutation, Plan, Settings};
 use crate::voters::Quorum;
 
-/// What happens at one moment.
+/// An event at one instant of virtual time.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
     Deliver(Conn, Node, Node, u64, Message),
     Tick(Node, u64),
     Flushed(Node, u64, TopicPartition, u64, usize),
-    /// A disk has read for a follower.
+    /// A disk read for a follower completes.
     Read(Node, u64, Conn, FollowerReadRequest, Judged),
-    /// An image has arrived at a broker's replicas.
+    /// A broker finishes applying an image to its replicas.
     Applied(Node, u64),
     GiveUp(Node, u64, Conn),
     Commit(Node, LeaderEpoch),
@@ -41,15 +41,15 @@ pub(crate) enum Event {
     Consume,
     /// A setting of a topic changes.
     Configure,
-    /// A partition gets other replicas.
+    /// A partition is reassigned.
     Reassign,
     /// A round of the balancer.
     Balance,
     Drain,
-    /// A broker goes for good.
+    /// A broker is lost permanently.
     Lose,
     Retention,
-    /// A broker's metadata stops or continues.
+    /// A broker's metadata stream stalls or resumes.
     MetadataLag,
     Unregister,
     VoterChange,
@@ -64,12 +64,12 @@ pub(crate) enum Event {
     Unblock(Node, Node),
     /// A replica begins to move to another directory.
     Move,
-    /// A directory that had failed is back, or a blank one is in its place.
+    /// A failed directory comes back, or is replaced by an empty one.
     Mend(Node, usize, bool),
 }
 
-/// The id of a directory in its place among a broker's: one of the first (1), or of those that come in the place of
-/// lost ones (2), by a number that no other has.
+/// The id of the broker's directory at index `at`. `generation` is 1 for an original directory and 2 for a replacement,
+/// and `number` makes the id unique.
 pub(crate) fn directory_id(generation: u128, at: usize, number: u64) -> DirectoryId {
     let place = at as u128 * 1_000_000_000;
     DirectoryId(uuid::Uuid::from_u128(
@@ -77,7 +77,7 @@ pub(crate) fn directory_id(generation: u128, at: usize, number: u64) -> Director
     ))
 }
 
-/// By time, then by the order in which it was foreseen.
+/// A scheduled event, ordered by time and then by scheduling order.
 struct Due(u64, u64, Event);
 
 impl PartialEq for Due {
@@ -111,9 +111,9 @@ pub(crate) struct World {
     pub(crate) quorum: Quorum,
     /// A quorum recovery that is not active yet.
     pub(crate) recovered: Option<Recovered>,
-    /// Brokers that do not start before then.
+    /// Brokers that must not start before the given time.
     pub(crate) down_until: BTreeMap<Node, u64>,
-    /// Nobody writes before then.
+    /// Clients do not write before this time.
     pub(crate) quiet_until: u64,
     queue: BinaryHeap<Reverse<Due>>,
     foreseen: u64,
@@ -229,7 +229,7 @@ impl World {
         }
     }
 
-    /// While faults go on.
+    /// A random time during the fault phase.
     fn some_time(&mut self) -> u64 {
         self.context.random.between(2_500, self.context.plan.trouble)
     }
@@ -240,7 +240,7 @@ impl World {
         self.queue.push(Reverse(due));
     }
 
-    /// Goes on to `until`, or until an invariant breaks.
+    /// Runs until the time `until`, or until an invariant is violated.
     pub(crate) fn run_until(&mut self, until: u64) {
         while self.context.checker.broken.is_none()
             && self.queue.peek().is_some_and(|Reverse(due)| due.0 <= until)
@@ -265,7 +265,7 @@ impl World {
     }
 
     fn note(&mut self, event: &Event) {
-        // FNV-1a over the event as it prints: stable between runs and machines.
+        // FNV-1a over the event's debug text, which is stable across runs and machines.
         let text = format!("{} {event:?}", self.context.now);
         for byte in text.bytes() {
             self.trace = (self.trace ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
@@ -358,8 +358,8 @@ impl World {
             Event::Depose(node, term) => self.depose(node, term),
             Event::Start(node) => self.start(node),
             Event::Resume(node) => {
-                // At once, not as events of this moment: others of this moment are foreseen already, and what
-                // arrives on one connection now must not come before what arrived earlier.
+                // Handles the queued events directly instead of rescheduling them. Other events are already scheduled
+                // for this instant, and a new message must not overtake an earlier one on its connection.
                 for event in self.paused.remove(&node).into_iter().flatten() {
                     self.step(event);
                 }
@@ -378,7 +378,7 @@ impl World {
         }
     }
 
-    /// A replica of some broker begins to move, and the next one after a while.
+    /// Starts a directory move on a random broker, and schedules the next one.
     fn begin_move(&mut self) {
         if self.healing {
             return;
@@ -429,7 +429,7 @@ impl World {
         self.after(0, Event::Tick(node, run));
     }
 
-    /// How long a disk takes that ordinarily takes no longer than this. Now and then it hangs.
+    /// The duration of a disk operation. It is normally at most `ordinary`, but the disk occasionally hangs.
     fn disk_delay(&mut self, ordinary: u64) -> u64 {
         let hangs = !self.healing && self.context.random.chance(2);
         let more = if hangs {
@@ -440,7 +440,7 @@ impl World {
         self.context.random.between(0, ordinary) + more
     }
 
-    /// Carries out what nodes asked for while the last event was handled.
+    /// Executes the actions that nodes requested during the last event.
     fn carry_out(&mut self) {
         while !self.context.out.is_empty() {
             for (from, out) in std::mem::take(&mut self.context.out) {

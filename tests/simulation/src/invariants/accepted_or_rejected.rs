@@ -1,11 +1,10 @@
-//! EventuallyWriteIsAcceptedOrRejected: once faults end, no write waits for ever. A leader answers or
-//! gives up everything it has taken; an idempotent producer gets through with everything it wants to
-//! write.
+//! EventuallyWriteIsAcceptedOrRejected: once faults end, no write waits forever. A leader acknowledges or fails every
+//! write that it has appended, and an idempotent producer completes all of its writes.
 
 use crate::broker::Broker;
 use crate::producers::Producer;
 
-/// Which write still waits, in a sentence; `None` where none does.
+/// Describes a write that is still waiting, if there is one.
 pub(crate) fn waiting(brokers: &[Broker], producers: &[Producer]) -> Option<String> {
     for broker in brokers {
         for (tp, replica) in broker.process.iter().flat_map(|process| &process.replicas) {

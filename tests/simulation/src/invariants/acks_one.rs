@@ -1,5 +1,5 @@
-//! AcksOneTail: a record that its leader alone had acknowledged (`acks=1`) may be lost in a failover, and
-//! only so: another leader came, and what is lost of an epoch is its tail.
+//! AcksOneTail: a record acknowledged with `acks=1` may be lost only in a failover. A later leader must exist, and the
+//! lost records must be the tail of their epoch.
 
 use metadata::ClusterImage;
 
@@ -7,7 +7,7 @@ use super::recovery::leaders_log;
 use crate::broker::Broker;
 use crate::checker::Checker;
 
-/// Compares what was acknowledged with the healed cluster.
+/// Compares the `acks=1` acknowledgements with the healed cluster.
 pub(crate) fn tails(brokers: &[Broker], truth: &ClusterImage, checker: &mut Checker) {
     let mut broken = None;
     for (&tp, history) in &checker.histories {

@@ -1,11 +1,11 @@
-//! ConsistentRead: whatever a leader or a follower serves, zombies too, is the committed history.
+//! ConsistentRead: every leader and follower, including a zombie, serves only the committed history.
 
 use protocol::{Offset, TopicPartition};
 
 use crate::broker::Broker;
 use crate::context::Context;
 
-/// A consumer reads at this broker.
+/// Reads from this broker as a consumer, and checks the result.
 pub(crate) fn read(broker: &Broker, tp: TopicPartition, from: usize, context: &mut Context) {
     let replica = broker
         .process

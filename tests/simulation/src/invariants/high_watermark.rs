@@ -1,4 +1,4 @@
-//! The high watermark of a leadership never goes back.
+//! HighWatermarkMonotone: the high watermark never decreases within a leader epoch.
 
 use crate::broker::Broker;
 use crate::checker::Checker;

@@ -1,5 +1,5 @@
-//! Idempotence: in the committed history each idempotent producer's sequences are 0, 1, 2, …: nothing is
-//! doubled, nothing changes places, nothing is left out, whatever the producer had to repeat.
+//! Idempotence: in the committed history, each idempotent producer's sequences are 0, 1, 2, and so on. Retries cause no
+//! duplicates, reordering or gaps.
 
 use crate::checker::Checker;
 

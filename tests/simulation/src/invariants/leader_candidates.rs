@@ -1,6 +1,5 @@
-//! LeaderCandidateCompleteness: whoever may be elected cleanly (ISR and ELR) has every committed record
-//! on its disk. A wiped disk is none any more: its broker says so when it registers, which it must
-//! before it can lead.
+//! LeaderCandidateCompleteness: every candidate for a clean election (ISR and ELR) has every committed record on its
+//! disk. A broker with a wiped disk is exempt, because it must register before it can lead and then reports the loss.
 
 use metadata::ClusterImage;
 use protocol::TopicPartition;
@@ -25,7 +24,7 @@ pub(super) fn poll(brokers: &[Broker], truth: &ClusterImage, checker: &mut Check
                     .iter()
                     .any(|directory| Some(directory.id) == home)
                 {
-                    // Its place is kept for a directory that is not there: nobody is elected from it.
+                    // The replica is assigned to a missing directory, so it cannot be elected.
                     continue;
                 }
                 let log = broker.disk.meant(tp, home);

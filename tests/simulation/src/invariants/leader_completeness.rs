@@ -1,6 +1,6 @@
-//! LeaderCompleteness: whom the controller has chosen as leader has every committed record, and every
-//! record that was acknowledged, where it was acknowledged. A leader whose process is down cannot be
-//! judged: it must register before it leads again, and what it has then is judged there.
+//! LeaderCompleteness: the leader that the controller has chosen has every committed record, and has every acknowledged
+//! record at its acknowledged offset. A leader that is down is not checked until it registers, which it must do before
+//! it leads again.
 
 use metadata::ClusterImage;
 use protocol::{BrokerId, TopicPartition};

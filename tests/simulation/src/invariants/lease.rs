@@ -1,5 +1,5 @@
-//! LeaderHasLease: a broker that has given up its leaderships, because it was fenced or has to assume so, leads
-//! nothing before it has registered again. Others may lead by then what it led.
+//! LeaderHasLease: a broker that has resigned, because it was fenced or must assume so, leads no partition until it has
+//! registered again. Other brokers may have taken over its partitions.
 
 use crate::broker::Broker;
 use crate::checker::Checker;

@@ -1,11 +1,11 @@
-//! LogMatching: below its high watermark every replica has the one committed history.
+//! LogMatching: below its high watermark, every replica has the same committed history.
 
 use crate::broker::Broker;
 use crate::checker::Checker;
 
 pub(super) fn poll(brokers: &mut [Broker], checker: &mut Checker) {
     follow_leaders(brokers, checker);
-    // Twice: what the last broker is the first to call committed is compared with all of them.
+    // Two passes, so that records first committed by the last broker are compared with all the others.
     for _ in 0..2 {
         compare(brokers, checker);
     }
@@ -45,7 +45,7 @@ fn follow_leaders(brokers: &mut [Broker], checker: &mut Checker) {
 
 fn compare(brokers: &mut [Broker], checker: &mut Checker) {
     for broker in brokers {
-        // A dead broker's disk counts too, and so does a copy: it may be a candidate.
+        // The logs of a broker that is down and future replicas count too, because they may be election candidates.
         for (&tp, log) in broker.disk.logs.iter_mut().chain(&mut broker.disk.futures) {
             let process = broker.process.as_ref();
             let history = checker.histories.entry(tp).or_default();

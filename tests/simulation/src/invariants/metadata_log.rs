@@ -1,8 +1,8 @@
-//! NothingRefusedHasEffect: an entry that comes into the log gives the image that it was decided for, or changes
-//! nothing: no entry contradicts those before it, and none rests on one that is not in the log.
+//! NothingRefusedHasEffect: an appended entry either produces the image that the controller expected, or changes
+//! nothing. No entry contradicts earlier ones, and none depends on an entry that is not in the log.
 //!
-//! MetadataLogMatching: what a broker, or a controller that believes to be active, has folded from the metadata
-//! log is what the log gives at that offset, whichever controllers streamed it in whichever pieces.
+//! MetadataLogMatching: the image of every broker, and of every controller that considers itself active, equals the
+//! log's image at that offset. It does not matter which controllers streamed the entries, or in what batches.
 
 use metadata::ClusterImage;
 
@@ -10,7 +10,7 @@ use crate::broker::Broker;
 use crate::checker::Checker;
 use crate::controller::{Active, Appended};
 
-/// `images` has one image for each entry of the log. What was compared is not compared again.
+/// `images` has one image for each log entry. Each offset is compared only once per node.
 pub(super) fn poll(
     brokers: &mut [Broker],
     actives: &mut [Active],
@@ -44,7 +44,7 @@ pub(super) fn poll(
     }
 }
 
-/// Why the entry has an effect that nobody decided.
+/// Describes the entry's unintended effect, if it has one.
 fn without_basis(entry: &Appended, images: &[ClusterImage]) -> Option<String> {
     if let Some(contradiction) = entry.contradictions.first() {
         return Some(contradiction.clone());

@@ -1,6 +1,5 @@
-//! MinIsrRecoveryQuorum: those who may be elected cleanly (ISR and ELR) are never fewer than
-//! `min.insync.replicas`, but for disks that were lost and are not made good yet. So the loss of
-//! `min.insync.replicas` − 1 disks, at any moment, leaves somebody who has everything.
+//! MinIsrRecoveryQuorum: the ISR and ELR together have at least `min.insync.replicas` members, except for lost disks
+//! that are not rebuilt yet. Losing `min.insync.replicas` − 1 disks at any moment therefore leaves a complete replica.
 
 use metadata::ClusterImage;
 use metadata::configs::min_insync_replicas;

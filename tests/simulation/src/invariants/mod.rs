@@ -1,5 +1,5 @@
-//! What must hold, one rule a file; names are the literature's where it has one (the TLA+ models of KIP-101 to
-//! KIP-966). Those below [`poll`] are looked at after every event, the others as they say.
+//! The invariants, one per file. Their names come from the literature where possible (the TLA+ models of KIP-101 to
+//! KIP-966). Those that [`poll`] calls are checked after every event. The others document when they are checked.
 
 mod accepted_or_rejected;
 mod acks_one;
@@ -24,7 +24,7 @@ pub(crate) use acks_one::tails;
 pub(crate) use consistent_read::read;
 pub(crate) use recovery::{lost, missing};
 
-/// Polls all of them. One leader for each epoch is checked where a replica begins to lead.
+/// Checks the per-event invariants. OneLeaderPerEpoch is checked separately, when a replica becomes leader.
 pub(crate) fn poll(world: &mut World) {
     let World {
         brokers,

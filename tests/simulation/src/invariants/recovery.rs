@@ -1,5 +1,5 @@
-//! Once faults end, every partition becomes whole: a leader, all replicas in sync, equal logs that are
-//! committed to their end, with everything that was ever acknowledged in them.
+//! Once faults end, every partition recovers fully. It has a leader, all replicas are in sync, and their logs are
+//! equal, committed to the end, and contain every acknowledged record.
 
 use metadata::ClusterImage;
 use protocol::{Offset, TopicPartition};
@@ -8,7 +8,7 @@ use crate::broker::Broker;
 use crate::checker::Checker;
 use crate::disk::Log;
 
-/// What is still missing, in a sentence; `None` where everything is whole.
+/// Describes a partition that has not fully recovered, if there is one.
 pub(crate) fn missing(brokers: &[Broker], truth: &ClusterImage) -> Option<String> {
     for (&id, topic) in &truth.topics {
         for (&index, partition) in &topic.partitions {
@@ -46,7 +46,7 @@ pub(crate) fn missing(brokers: &[Broker], truth: &ClusterImage) -> Option<String
     None
 }
 
-/// In a cluster that is whole all replicas have the same; a former one may not have been removed yet, and have less.
+/// The leader's log. After recovery all replicas are equal, but a former replica may still exist with fewer records.
 pub(super) fn leaders_log<'a>(
     brokers: &'a [Broker],
     truth: &ClusterImage,
@@ -57,7 +57,7 @@ pub(super) fn leaders_log<'a>(
     leader.disk.logs.get(&tp)
 }
 
-/// Nothing that was acknowledged is missing from the healed cluster.
+/// Checks that no acknowledged record is missing from the healed cluster.
 pub(crate) fn lost(brokers: &[Broker], truth: &ClusterImage, checker: &mut Checker) {
     let mut lost = None;
     for (&tp, history) in &checker.histories {

@@ -1,6 +1,6 @@
 //! RemovalLosesNothing: a broker never removes the last copy of an acknowledged record, unless the topic was deleted,
-//! retention has deleted the record, or an operator gave it up. Metadata that a quorum recovery has lost gives up nothing
-//! on the brokers that only the lost entries named.
+//! retention has deleted the record, or an operator has accepted its loss. A lossy quorum recovery does not permit
+//! removal on brokers that only the lost entries assigned the partition to.
 
 use crate::broker::Broker;
 use crate::checker::Checker;

@@ -1,5 +1,5 @@
-//! ReplicationQuorumSuperset: a leader that is not deposed and may commit counts, in its maximal ISR,
-//! everybody whom the controller may elect. Else it could commit what a candidate lacks.
+//! ReplicationQuorumSuperset: the maximal ISR of a current leader that can commit includes every replica that the
+//! controller may elect. Otherwise the leader could commit records that a candidate lacks.
 
 use metadata::ClusterImage;
 

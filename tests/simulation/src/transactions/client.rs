@@ -1,5 +1,5 @@
-//! Clients that read, process and write: each copies its own input, record by record, and commits how far it has come
-//! together with what it has written. What they do is what Java's producer does.
+//! Read-process-write clients, called copiers. Each copies its own input record by record, and commits its input
+//! position in the same transaction as its output. They behave like the Java producer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,20 +13,20 @@ use protocol::{CONSUMER_OFFSETS, ErrorCode, PartitionIndex, ProducerId, TRANSACT
 use super::topics::Transient;
 use crate::random::Random;
 
-/// Partitions that are written to.
+/// The number of output partitions.
 pub(super) const PARTITIONS: usize = 3;
-/// Milliseconds that a transaction may take.
+/// The transaction timeout.
 pub(super) const TIMEOUT_MS: i32 = 4_000;
-/// Records of one transaction, at most.
+/// The maximum number of records per transaction.
 const MOST: u64 = 4;
 
-/// A partition: one of the output, that of the groups, or that of the transactions' coordinator.
+/// A partition of the output topic, the offsets topic, the transaction state topic or a transient topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Place {
     Output(usize),
     Offsets,
     State,
-    /// Of a topic that comes and goes.
+    /// A partition of a topic that is created and deleted during the run.
     Transient(Transient),
 }
 
@@ -48,7 +48,7 @@ impl Place {
         topic.as_str().starts_with("transient")
     }
 
-    /// A partition that is always there.
+    /// Looks up a partition that is not transient.
     pub(super) fn of(topic: &TopicName, partition: PartitionIndex) -> Self {
         if topic.as_str() == CONSUMER_OFFSETS {
             Self::Offsets
@@ -62,16 +62,16 @@ impl Place {
     }
 }
 
-/// What a client asks for, until it has it.
+/// A client's next operation, which it retries until it succeeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wish {
-    /// Who to write as; in whose place, if it has been somebody.
+    /// Requests a producer id and epoch, passing the current ones if it has any.
     Initialize(Option<Producer>),
-    /// Where to go on.
+    /// Fetches the committed input position.
     Position,
-    /// Only by the first protocol.
+    /// Adds a partition to the transaction. Only transaction protocol V1 does this.
     Add(Place),
-    /// The next record.
+    /// Writes the next record.
     Write,
     CommitPosition,
     End(TransactionEnd),
@@ -80,43 +80,43 @@ pub(super) enum Wish {
 /// A transaction as its client sees it.
 #[derive(Clone, Debug)]
 pub(super) struct Open {
-    /// Among all that there ever were.
+    /// The transaction's index in the whole run.
     pub(super) number: usize,
     pub(super) began_ms: u64,
     /// Partition and value of each record.
     pub(super) records: Vec<(usize, u64)>,
     pub(super) written: usize,
-    /// Gets one more record before the others, unless it turns out to be deleted.
+    /// A partition that gets one extra record before the others, unless it turns out to be deleted.
     pub(super) transient: Option<Transient>,
     pub(super) added: BTreeSet<Place>,
     position_committed: bool,
     end: TransactionEnd,
-    /// It can only be aborted.
+    /// The transaction can only be aborted.
     failed: bool,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Client {
-    /// Whose transactional id, group and input these are. Several instances may have the same.
+    /// Selects the transactional id, the group and the input. Several instances may share a name.
     pub(super) name: usize,
     pub(super) version: TransactionVersion,
     pub(super) me: Option<Producer>,
     pub(super) sequences: [i32; PARTITIONS],
     pub(super) transient_sequences: BTreeMap<Transient, i32>,
     pub(super) wish: Wish,
-    /// Counts what was sent: answers to earlier requests are not heard.
+    /// The number of the current request. Responses to earlier requests are ignored.
     pub(super) attempt: u64,
-    /// The next input.
+    /// The offset of the next input record.
     pub(super) position: u64,
     pub(super) open: Option<Open>,
-    /// It was replaced, or stood still for too long: it may be told to give up.
+    /// The client was replaced or was paused for too long, so fencing it is legitimate.
     pub(super) excused: bool,
-    /// Another instance has its name now.
+    /// Another instance has taken over its name.
     pub(super) replaced: bool,
     pub(super) gone: bool,
 }
 
-/// What a client is told.
+/// A response to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Producer(Producer),
@@ -125,18 +125,18 @@ pub(super) enum Answer {
     Refused(ErrorCode),
 }
 
-/// What an answer means to its client.
+/// How a client reacts to a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Heard {
-    /// It goes on.
+    /// It continues.
     Next,
-    /// It goes on, and has to abort.
+    /// It must abort its transaction.
     MustAbort,
-    /// It asks the same once more.
+    /// It retries the request.
     Again,
-    /// Its transaction has ended like this.
+    /// Its transaction has ended with this result.
     Ended(TransactionEnd),
-    /// It has to begin anew, as a new process.
+    /// It must restart as a new process.
     Fatal(ErrorCode),
 }
 
@@ -162,7 +162,7 @@ impl Client {
         TransactionalId::from(format!("copier-{}", self.name).as_str())
     }
 
-    /// What it asks its transactions' coordinator; `None`: its wish is about something else.
+    /// The request for the transaction coordinator, or `None` if the next operation goes elsewhere.
     pub(super) fn request(&self, fresh: ProducerId) -> Option<TransactionRequest> {
         let transactional_id = self.id();
         let producer = self.me.unwrap_or_else(|| Producer::first(fresh));
@@ -190,7 +190,7 @@ impl Client {
         }
     }
 
-    /// Begins to copy the next inputs.
+    /// Begins a transaction that copies the next input records.
     pub(super) fn begin(
         &mut self,
         number: usize,
@@ -239,7 +239,7 @@ impl Client {
         }
     }
 
-    /// Takes note of an answer to its wish.
+    /// Handles the response to the current operation.
     pub(super) fn hear(&mut self, answer: Answer) -> Heard {
         match answer {
             Answer::Refused(code) => self.refused(code),
@@ -261,7 +261,8 @@ impl Client {
                     self.position += open.records.len() as u64;
                 }
                 self.wish = if open.failed && self.version == TransactionVersion::V1 {
-                    // What it had sent may still be on its way: no other batch may pass for it.
+                    // Earlier batches may still be in flight. A new epoch keeps them from being mistaken for later
+                    // ones.
                     Wish::Initialize(self.me)
                 } else {
                     Wish::Position
@@ -329,12 +330,12 @@ impl Client {
     }
 }
 
-/// A record's value: which transaction wrote it, whose it is, and which input it copies.
+/// Encodes the transaction, the copier and the input offset as a record's value.
 fn value(transaction: usize, name: usize, input: u64) -> u64 {
     (transaction as u64) << 32 | (name as u64) << 24 | input
 }
 
-/// Whose input a value copies, and which.
+/// The copier and the input offset that a value encodes.
 pub(super) fn copied(value: u64) -> (usize, u64) {
     ((value >> 24 & 0xFF) as usize, value & 0xFF_FFFF)
 }

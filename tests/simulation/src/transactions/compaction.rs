@@ -40,7 +40,7 @@ fn broker(index: usize) -> BrokerId {
 #[derive(Clone, Debug)]
 struct Stored {
     batch: Batch,
-    /// Of a marker or tombstone: when it expires (KIP-534).
+    /// When a marker or tombstone expires (KIP-534).
     delete_horizon_ms: Option<u64>,
 }
 
@@ -63,7 +63,7 @@ impl ReplicaLog {
         self.batches.push(stored);
     }
 
-    /// Appends what it lacks of the partition's whole history.
+    /// Appends the batches of `history` that the log does not have yet.
     fn extend(&mut self, history: &[Batch]) {
         let known = history.partition_point(|batch| batch.header.base_offset < self.end);
         for batch in &history[known..] {
@@ -93,7 +93,7 @@ impl ReplicaLog {
         (newest, stable)
     }
 
-    /// What a `read_committed` consumer ends up with, and where it stops.
+    /// The key-value table that a `read_committed` consumer builds, and the offset at which it stops.
     fn table(&mut self) -> (BTreeMap<u64, u64>, Offset) {
         let (newest, stable) = self.newest();
         let values = newest.into_iter().map(|(key, (_, value))| (key, value));
@@ -152,19 +152,19 @@ struct Replica {
 
 #[derive(Debug)]
 pub(super) struct CompactedPartition {
-    /// Its own, so that these events leave the rest of a seed's run as it is.
+    /// A separate generator, so that these events do not change the rest of a seed's run.
     random: Random,
     fault: Option<Fault>,
     brokers: ClusterImage,
     replicas: Vec<Replica>,
     leader: usize,
     epoch: i32,
-    /// Never compacted: what every replica must agree with.
+    /// The uncompacted log that every replica must agree with.
     reference: ReplicaLog,
     now_ms: u64,
 }
 
-/// An invariant, and how it broke.
+/// A violated invariant and a description.
 type Violation = (&'static str, String);
 
 impl CompactedPartition {
@@ -187,7 +187,7 @@ impl CompactedPartition {
         partition
     }
 
-    /// The leader takes what is new in `history`, and then something happens to one replica.
+    /// Appends the new batches of `history` to the leader, then runs a random event on one replica.
     pub(super) fn step(
         &mut self,
         history: &[Batch],

@@ -1,5 +1,5 @@
-//! What `coordinator::runtime` does with a shard, without its tasks: the shard decides, its partition's log takes the
-//! records, and what rests on them leaves once they are committed.
+//! Models `coordinator::runtime` without its tasks. The shard decides, its records are appended to its partition's log,
+//! and the replies and commands that depend on them are released once they are committed.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +11,7 @@ use storage::producers::{Origin, Permit};
 
 use super::log::{Content, Log, Writer};
 
-/// A loaded shard. `A` says who has asked for an answer.
+/// A loaded shard. `A` identifies the sender of a request.
 pub(super) struct Host<S: Shard, A> {
     pub(super) shard: S,
     end: Offset,
@@ -21,7 +21,7 @@ pub(super) struct Host<S: Shard, A> {
     ordered: VecDeque<(Offset, S::Command)>,
 }
 
-/// What leaves a shard.
+/// The replies and commands that a shard releases.
 pub(super) struct Leaving<S: Shard, A> {
     pub(super) replies: Vec<(A, Result<S::Reply, ErrorCode>)>,
     pub(super) orders: Vec<S::Command>,
@@ -36,7 +36,7 @@ impl<S: Shard, A> Default for Leaving<S, A> {
     }
 }
 
-/// A shard that knows what the log says.
+/// Builds a shard by replaying the log.
 pub(super) fn replay<S: Shard>(log: &Log, context: &S::Context) -> S {
     let mut shard = S::new(context);
     for batch in &log.batches {
@@ -95,7 +95,7 @@ impl<S: Shard, A> Host<S, A> {
         let Some(writer) = writer.filter(|_| !outcome.records.is_empty()) else {
             return self.write(log, outcome);
         };
-        // The log may refuse it while all is well: the shard changes when it has not.
+        // The log may legitimately reject this append, so the shard changes only after it succeeds.
         let producer = Producer {
             id: writer.producer_id,
             epoch: writer.epoch,
@@ -112,7 +112,7 @@ impl<S: Shard, A> Host<S, A> {
                 self.leave(outcome)
             }
             Err(refused) => {
-                // As the runtime translates it.
+                // The same error mapping as in the runtime.
                 let refused = match refused {
                     ErrorCode::InvalidTxnState => ErrorCode::TransactionAbortable,
                     ErrorCode::NotLeaderOrFollower => ErrorCode::NotCoordinator,
@@ -142,7 +142,7 @@ impl<S: Shard, A> Host<S, A> {
         leaving
     }
 
-    /// A transaction ends in the partition; gives the offset behind its marker.
+    /// Ends a transaction in this partition. Returns the offset after its marker.
     pub(super) fn end_transaction(
         &mut self,
         log: &mut Log,
@@ -184,7 +184,7 @@ impl<S: Shard, A> Host<S, A> {
         leaving
     }
 
-    /// Lets out what has waited for no more than this.
+    /// Releases the replies and commands whose records are below `high_watermark`.
     pub(super) fn committed(&mut self, high_watermark: Offset) -> Leaving<S, A> {
         let mut leaving = Leaving::default();
         while self
@@ -208,18 +208,18 @@ impl<S: Shard, A> Host<S, A> {
         leaving
     }
 
-    /// What was ordered is never done.
+    /// Drops the pending commands without executing them.
     pub(super) fn forget_orders(&mut self) {
         self.ordered.clear();
     }
 
-    /// Whoever still waits hears that this is not the coordinator any more.
+    /// Unloads the shard. Returns the senders that still wait, which must be told that the coordinator has moved.
     pub(super) fn resign(self) -> impl Iterator<Item = A> {
         self.asked.into_values()
     }
 }
 
-/// Writes the marker that ends a transaction; gives the offset behind it.
+/// Writes the marker that ends a transaction. Returns the offset after it.
 pub(super) fn mark(log: &mut Log, end: &EndTransaction) -> Result<Offset, ErrorCode> {
     let producer = Producer {
         id: end.producer_id,

@@ -1,4 +1,4 @@
-//! What is known of every transaction, what readers were given, and whether both are right.
+//! Records every transaction and every read, and checks them against the invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +11,9 @@ use super::client::{PARTITIONS, copied, transaction_of};
 /// One transaction, as its client knows it.
 #[derive(Clone, Debug, Default)]
 struct Life {
-    /// Everything that it was to write, by partition.
+    /// Every value that the transaction was meant to write, with its partition.
     values: Vec<(usize, u64)>,
-    /// Whether anybody ever asked for its commit.
+    /// Whether a commit was ever requested.
     commit_asked: bool,
     told: Option<TransactionEnd>,
 }
@@ -21,7 +21,7 @@ struct Life {
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     transactions: Vec<Life>,
-    /// What a reader of committed records was given last of each partition, and up to where.
+    /// The end offset and the values of the last `read_committed` read of each partition.
     read: BTreeMap<usize, (Offset, Vec<u64>)>,
     /// The last epoch in which each producer id was given to a client.
     given: BTreeMap<ProducerId, ProducerEpoch>,
@@ -29,7 +29,7 @@ pub(super) struct Judge {
 }
 
 impl Judge {
-    /// Only the first thing that breaks is told: the rest may follow from it.
+    /// Records a violation. Only the first is kept, because later ones may follow from it.
     pub(super) fn fail(&mut self, invariant: &'static str, what: String) {
         self.broken.get_or_insert((invariant, what));
     }
@@ -83,7 +83,7 @@ impl Judge {
         self.read.insert(partition, (until, values));
     }
 
-    /// Compares everything with what each partition shows in the end, and with how far each copier has come.
+    /// Compares all transactions with the final contents of each partition, and with each copier's committed position.
     pub(super) fn at_the_end(&mut self, positions: &[u64]) {
         let shown: BTreeMap<usize, BTreeSet<u64>> = self
             .read

@@ -1,5 +1,5 @@
-//! A partition as its leaders have it: batches, what of them is committed, and the product's own account of producers.
-//! Replicas are not told apart: a new leader has everything that was committed, and some of what was not.
+//! A partition's log as its leaders see it: the batches, the high watermark, and the product's own producer state.
+//! Replicas are not modelled individually. A new leader has every committed batch and some of the uncommitted ones.
 
 use bytes::Bytes;
 use coordinator::runtime::CoordinatorRecord;
@@ -18,7 +18,7 @@ const TRANSACTIONAL: i16 = 0x10;
 /// What a batch holds.
 #[derive(Clone, Debug)]
 pub(super) enum Content {
-    /// One record, which no other equals.
+    /// One record with a unique value.
     Value(u64),
     /// Records of a coordinator.
     Records(Vec<CoordinatorRecord>),
@@ -31,14 +31,14 @@ pub(super) struct Batch {
     pub(super) content: Content,
 }
 
-/// Where a batch lies: from its first offset to the one behind its last.
+/// The offsets of an appended batch. `end` is exclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Placed {
     pub(super) base: Offset,
     pub(super) end: Offset,
 }
 
-/// In whose name a batch is written.
+/// The producer and sequence with which a batch is written.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Writer {
     pub(super) producer: coordinator::transaction::Producer,
@@ -50,12 +50,12 @@ pub(super) struct Log {
     pub(super) batches: Vec<Batch>,
     pub(super) high_watermark: Offset,
     pub(super) epoch: LeaderEpoch,
-    /// `None`: another one is being elected.
+    /// `None` during an election.
     pub(super) leader: Option<BrokerId>,
     pub(super) producers: ProducerState,
-    /// Up to where it was sent to the followers.
+    /// The offset up to which batches were sent to the followers.
     pub(super) sent: Offset,
-    /// As `.txnindex` has it.
+    /// The aborted transactions, as in `.txnindex`.
     aborted: Vec<AbortedEntry>,
     fault: Option<Fault>,
 }
@@ -80,7 +80,7 @@ impl Log {
             .map_or(Offset::ZERO, |batch| batch.header.next_offset())
     }
 
-    /// Appends as the leader. What is in the log already is not appended again.
+    /// Appends a batch as the leader. A duplicate is not appended again.
     pub(super) fn append(
         &mut self,
         origin: Origin,
@@ -163,7 +163,7 @@ impl Log {
         self.aborted.extend(self.producers.take_in(header, marker));
     }
 
-    /// The leader is gone. The next one has what was committed, and some of what was not.
+    /// Removes the leader. The next one has every committed batch and some of the uncommitted ones.
     pub(super) fn lose_leader(&mut self, random: &mut Random) {
         self.leader = None;
         let uncommitted = |batch: &Batch| batch.header.base_offset >= self.high_watermark;
@@ -193,7 +193,7 @@ impl Log {
         self.epoch = LeaderEpoch(self.epoch.0 + 1);
     }
 
-    /// Up to where readers of what is committed may read.
+    /// The offset up to which `read_committed` consumers may read.
     pub(super) fn last_stable_offset(&mut self) -> Offset {
         if self.fault == Some(Fault::ReadsUndecided) {
             return self.high_watermark;
@@ -201,8 +201,8 @@ impl Log {
         self.producers.last_stable_offset(self.high_watermark)
     }
 
-    /// What a consumer makes of everything below the last stable offset: batches of producers whose transaction was
-    /// aborted are passed over, from the first of them to its marker.
+    /// The values that a `read_committed` consumer gets below the last stable offset. It skips an aborted transaction's
+    /// batches, from the first one up to its marker.
     pub(super) fn read_committed(&mut self) -> Vec<u64> {
         let until = self.last_stable_offset();
         let mut aborted: Vec<&AbortedEntry> = self.aborted.iter().collect();
@@ -241,7 +241,7 @@ impl Batch {
     }
 }
 
-/// As `replication::PartitionAppendError` has it.
+/// The same error mapping as in `replication::PartitionAppendError`.
 fn code_of(refused: ProducerError) -> ErrorCode {
     match refused {
         ProducerError::Sequence(SequenceError::OutOfOrder { .. }) => ErrorCode::OutOfOrderSequenceNumber,

@@ -1,28 +1,28 @@
-//! Transactions from end to end: clients that read, process and write, their coordinators, and the partitions, while
-//! leaders die, clients are replaced and stand still, and messages are lost or late. A world of its own: one record of each
-//! kind of partition is enough, and disks are taken for granted. In three of five seeds, topics also come and go while the
+//! A separate end-to-end simulation of transactions, with read-process-write clients, their coordinators and the
+//! partitions. Leaders crash, clients are replaced or paused, and messages are lost or delayed. Each coordinator has a
+//! single partition, and disks never fail. In three of five seeds, topics are also created and deleted while the
 //! coordinator's metadata lags (`topics`). One partition has compacted replicas that go down (`compaction`).
 //!
-//! Real: `coordinator::transaction::TransactionShard`, `coordinator::group::GroupShard`, the broker's `PendingMarkers`, and
-//! `storage::ProducerState`, by which leaders admit batches and tell the last stable offset. Modelled: the runtime of the
-//! shards, what a leader does with a batch before it asks that state, logs (a new leader has what was committed, and some of
-//! what was not), consumers, and clients of both protocols.
+//! Real: `coordinator::transaction::TransactionShard`, `coordinator::group::GroupShard`, the broker's `PendingMarkers`,
+//! and `storage::ProducerState`, with which leaders validate batches and compute the last stable offset. Modelled: the
+//! shards' runtime, a leader's handling of a batch before that validation, logs (a new leader has every committed batch
+//! and some uncommitted ones), consumers, and clients of both transaction protocols.
 //!
-//! # What must hold
+//! # Invariants
 //!
-//! | Invariant | Looked at |
+//! | Invariant | Checked |
 //! |---|---|
-//! | ReplayEqualsLive: a log says what the coordinator knew that wrote it | whenever a coordinator dies |
+//! | ReplayEqualsLive: replaying a log gives the state of the coordinator that wrote it | whenever a coordinator crashes |
 //! | LastStableOffsetMonotone | at every read |
-//! | CommittedReadsAreFinal: what a reader of committed records was given stays | at every read |
-//! | InnocentProducerFenced: who did nothing wrong is never told to give up | at every answer |
-//! | EpochsNeverFall | when a producer is told its epoch |
-//! | ReplicasAgree: a compacted replica shows committed readers what the whole history does | whenever one has caught up |
+//! | CommittedReadsAreFinal: records returned to a `read_committed` consumer never change | at every read |
+//! | InnocentProducerFenced: only a replaced or timed-out producer is fenced | at every response |
+//! | EpochsNeverFall | when a producer receives its epoch |
+//! | ReplicasAgree: a compacted replica gives committed readers the same table as the full log | whenever one has caught up |
 //! | TombstonesAreRemoved | once every replica is back |
-//! | EventuallyCommits: everybody commits again | within half a minute after faults end |
-//! | NoTransactionHangs: what is open or being ended comes to its end | when everybody has stopped |
-//! | AllOrNothing, ToldAsItIs: partitions agree on each transaction's end, and with what its client was told | at the end |
-//! | CopiedOnce: each input up to the committed position is in the output once, and nothing else | at the end |
+//! | EventuallyCommits: every client commits again | within half a minute after faults end |
+//! | NoTransactionHangs: every open or ending transaction completes | when all clients have stopped |
+//! | AllOrNothing, ToldAsItIs: all partitions and the client agree on each transaction's result | at the end |
+//! | CopiedOnce: the output has each input below the committed position once, and nothing else | at the end |
 
 mod client;
 mod compaction;
@@ -32,7 +32,7 @@ mod judge;
 mod known_partitions;
 mod log;
 #[allow(dead_code, reason = "the broker counts them in its tests")]
-// The broker's state machine itself, without the rest of its crate: that would take minutes to build.
+// Includes only the broker's state machine, because building the rest of its crate would take minutes.
 #[path = "../../../../crates/broker/src/coordinators/markers/pending.rs"]
 mod pending;
 mod serving;
@@ -41,29 +41,29 @@ mod world;
 
 use std::fmt;
 
-/// A rule that is taken out, to prove that somebody notices.
+/// A safeguard to remove, to prove that the invariants detect its absence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Leaders take batches that begin a transaction without asking its coordinator.
+    /// Leaders accept the first batch of a transaction without verifying it with the coordinator.
     NobodyAsks,
-    /// Partitions take every marker, whichever coordinator and whichever epoch it is of.
+    /// Partitions accept every marker, regardless of its coordinator epoch and producer epoch.
     MarkersUnfenced,
-    /// Readers of committed records are given everything below the high watermark.
+    /// `read_committed` consumers get everything below the high watermark.
     ReadsUndecided,
-    /// Clients go on from a position of which it is not decided whether it counts.
+    /// Clients fetch their position without waiting for pending transactional offset commits.
     UnstablePositions,
-    /// A new coordinator leaves it to the old one to write the markers that are missing.
+    /// A new coordinator does not resend the markers that its predecessor left unwritten.
     MarkersForgotten,
     /// A coordinator accepts partitions that its image lacks, and drops their markers as if they were deleted.
     UnknownMeansDeleted,
-    /// A coordinator takes a deleted topic in its image for the re-created one of the same name.
+    /// A coordinator mistakes a deleted topic in its image for the re-created one of the same name.
     TopicIdsIgnored,
     /// Compaction removes expired markers and tombstones without waiting for the other replicas.
     RemovalIgnoresReplicas,
 }
 
 impl Fault {
-    /// Every one.
+    /// All faults.
     pub const ALL: [Self; 8] = [
         Self::NobodyAsks,
         Self::MarkersUnfenced,
@@ -104,22 +104,22 @@ impl std::str::FromStr for Fault {
     }
 }
 
-/// What happened in a run, in numbers.
+/// Statistics of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Events handled.
     pub events: u64,
-    /// Leaders, coordinators and clients that died or stood still.
+    /// Leaders, coordinators and clients that crashed or paused.
     pub faults: u64,
-    /// Transactions of which the client was told that they are committed.
+    /// Transactions reported to their client as committed.
     pub committed: u64,
-    /// The same of aborted ones.
+    /// Transactions reported to their client as aborted.
     pub aborted: u64,
     /// Transactions that their clients had to abort.
     pub forced_aborts: u64,
-    /// Instances that were told that another has taken their place.
+    /// Client instances that were fenced.
     pub fenced: u64,
-    /// Reads compared with those before.
+    /// Reads compared with earlier reads.
     pub reads: u64,
     /// Topics created, extended, deleted or re-created.
     pub topic_changes: u64,
@@ -168,16 +168,16 @@ impl fmt::Display for Counts {
     }
 }
 
-/// What a run came to. Equal for equal seeds.
+/// The result of a run. Equal seeds give equal reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// In numbers.
+    /// The run's statistics.
     pub counts: Counts,
-    /// The invariant that broke, and how, if one did.
+    /// The violated invariant and a description, if any.
     pub violation: Option<(&'static str, String)>,
 }
 
-/// Runs one seed: faults for a while, then healing, then rest.
+/// Runs one seed: a period of faults, then healing, then a period without clients.
 pub fn run(seed: u64, fault: Option<Fault>) -> Report {
     world::run(seed, fault)
 }

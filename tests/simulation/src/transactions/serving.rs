@@ -1,4 +1,4 @@
-//! Who serves clients: leaders of partitions, the two coordinators on their hosts, and whoever sees to markers.
+//! The server side: partition leaders, the two coordinators, and the brokers that send transaction markers.
 
 use std::time::Duration;
 
@@ -28,21 +28,21 @@ use super::pending::{LeaderLocation, PendingMarkers, Place as Named, Sending};
 use super::topics::Topics;
 use super::world::{Event, Sender, World};
 
-/// As `add.partitions.to.txn.retry.backoff`.
+/// The equivalent of `add.partitions.to.txn.retry.backoff` (ms).
 const ASK_AGAIN: u64 = 20;
 const ASKED_AT_MOST: u32 = 5;
 
-/// What a client asks.
+/// A client's request.
 #[derive(Clone, Debug)]
 pub(super) enum Asked {
     Transaction(TransactionRequest),
-    /// How far a copier has come.
+    /// Fetches a copier's committed position.
     Position(usize),
-    /// Something is written in a transaction.
+    /// A transactional write.
     Write(Entering),
 }
 
-/// What is written in a transaction, from its arrival at the partition's leader on.
+/// A transactional write that has arrived at the partition's leader.
 #[derive(Clone, Debug)]
 pub(super) struct Entering {
     from: Sender,
@@ -52,7 +52,7 @@ pub(super) struct Entering {
     version: TransactionVersion,
     what: What,
     permit: Permit,
-    /// How often the coordinator was asked.
+    /// The number of requests sent to the coordinator.
     asked: u32,
 }
 
@@ -62,7 +62,7 @@ pub(super) enum What {
         sequence: i32,
         value: u64,
     },
-    /// Of a copier.
+    /// A copier and its new position.
     Position(usize, u64),
 }
 
@@ -88,7 +88,7 @@ impl Entering {
     }
 }
 
-/// Who waits for the transactions' coordinator.
+/// The sender of a request to the transaction coordinator.
 #[derive(Clone, Debug)]
 pub(super) enum Asker {
     Client(Sender),
@@ -96,20 +96,20 @@ pub(super) enum Asker {
     Seat(u64, MarkerReport),
 }
 
-/// Who waits until something is committed.
+/// A request that waits for an offset to be committed.
 #[derive(Clone, Debug)]
 pub(super) enum Waiter {
     Client(Sender),
     Marker(u64, Box<Sending>),
 }
 
-/// A broker that sees to markers.
+/// A broker that sends transaction markers.
 #[derive(Debug, Default)]
 pub(super) struct Seat {
     pub(super) markers: PendingMarkers,
     /// The metadata offset that it has applied, while it lags.
     pub(super) stuck_at: Option<usize>,
-    /// When it looks after them by itself.
+    /// The time of its next scheduled wake-up.
     alarm: Option<u64>,
 }
 
@@ -140,7 +140,7 @@ impl World {
 
     // Partitions.
 
-    /// Finds out whether the coordinator has to be asked before something is appended.
+    /// Appends a write, first verifying it with the coordinator if necessary.
     fn enter(&mut self, mut entering: Entering) {
         let log = &self.logs[&entering.place];
         if log.leader.is_none() && self.topics.is_deleted(entering.place) {
@@ -200,7 +200,7 @@ impl World {
         self.ask_coordinator(Asker::Leader(entering), request);
     }
 
-    /// As the broker's `coordinators::joining` has it.
+    /// Handles the coordinator's response like the broker's `coordinators::joining`.
     pub(super) fn joined(&mut self, entering: Entering, answer: Result<Partitions, ErrorCode>) {
         let is_elsewhere = |code| {
             matches!(
@@ -257,14 +257,14 @@ impl World {
         }
     }
 
-    /// Answers once everything before `end` is committed.
+    /// Responds once everything before `end` is committed.
     fn wait(&mut self, place: Place, end: Offset, waiter: Waiter) {
         self.waiters.entry(place).or_default().push((end, waiter));
         self.release(place);
         self.replicate(place);
     }
 
-    /// Sends the followers what they do not have.
+    /// Sends new batches to the followers.
     pub(super) fn replicate(&mut self, place: Place) {
         let log = self.log(place);
         let (end, epoch) = (log.end(), log.epoch);
@@ -315,7 +315,7 @@ impl World {
         }
     }
 
-    /// The leader of a partition is gone, and with it who coordinates there.
+    /// Removes a partition's leader, and unloads its coordinator if it has one.
     pub(super) fn resign(&mut self, place: Place) {
         self.compare_with_replay(place);
         let mut random = self.random.clone();
@@ -351,7 +351,7 @@ impl World {
         let delay = self.delay();
         self.after(delay, Event::Replicated(place, epoch, end));
         if place == Place::State {
-            // The broker that coordinated before may live on, may be dead, or may be the same.
+            // The previous coordinator's broker may survive, crash, or be elected again.
             let seat = self.coordinating();
             match self.random.between(0, 2) {
                 0 => {
@@ -361,7 +361,7 @@ impl World {
                     self.seats.remove(&seat);
                     self.seats.insert(seat + 1, Seat::default());
                 }
-                // It has applied its own election, and so all that came before.
+                // It has applied its own election, and therefore all earlier metadata.
                 _ => self.seats.entry(seat).or_default().stuck_at = None,
             }
         }
@@ -372,7 +372,7 @@ impl World {
         *self.seats.last_key_value().expect("somebody coordinates").0
     }
 
-    /// Begins to coordinate, where that is to be done in a partition.
+    /// Loads the partition's coordinator, if it has one that is not loaded yet.
     fn load(&mut self, place: Place) {
         let now = self.now();
         let log = &self.logs[&place];
@@ -434,7 +434,7 @@ impl World {
         let leaving = host.ask(log, now, request, asker);
         self.replicate(Place::State);
         self.tell_of_transactions(leaving);
-        // What rests on nothing new is committed.
+        // Replies that depend only on committed records can be released now.
         self.release(Place::State);
     }
 
@@ -479,7 +479,7 @@ impl World {
         }
     }
 
-    /// How far a copier has come, as its group says.
+    /// Fetches a copier's committed position from its group.
     pub(super) fn position(&mut self, name: usize) -> Result<u64, ErrorCode> {
         let topic = OffsetFetchRequestTopics::default()
             .with_name(text("input").into())
@@ -582,7 +582,7 @@ impl World {
         let (topics, stuck_at) = (&self.topics, seat.stuck_at);
         let todo = seat.markers.due(now, |place| find(logs, topics, stuck_at, place));
         if let Some(due) = seat.markers.next_deadline() {
-            // The next whole millisecond, and never this one again.
+            // Rounds up to a whole millisecond, and at least one, so that time advances.
             let pause = (due.saturating_duration_since(now).as_micros().div_ceil(1_000) as u64).max(1);
             if seat.alarm.is_none_or(|alarm| alarm > now_ms + pause) {
                 seat.alarm = Some(now_ms + pause);
@@ -614,8 +614,8 @@ impl World {
         if !self.is_lost() {
             return self.after(delay, Event::Mark(sending, Some(seat)));
         }
-        // The connection breaks. Under the second protocol the marker may arrive all the same, whenever that is; under the
-        // first one it would end the next transaction.
+        // The connection breaks. Under protocol V2 the marker may still arrive at any later time. Under V1 that is not
+        // simulated, because it would end the next transaction.
         let broken = Err(ErrorCode::NetworkException);
         if sending.version == TransactionVersion::V2 {
             let late = self.random.between(1, 3_000);
@@ -676,7 +676,7 @@ fn caller(api_version: i16) -> Caller {
     }
 }
 
-/// Where a broker whose metadata is stuck at this offset, or up to date, finds a partition.
+/// Looks up a partition's leader in a broker's metadata, which is either stuck at this offset or up to date.
 fn find(
     logs: &std::collections::BTreeMap<Place, Log>,
     topics: &Topics,
@@ -694,8 +694,8 @@ fn find(
     }
 }
 
-/// What a coordinator says of a copier's transactions, but for the partitions that lack a marker: those are known to whoever
-/// sees to them, and not to the log.
+/// The coordinator's description of a copier's transaction. It omits the partitions that still lack a marker, because
+/// the log does not record those.
 fn describe(shard: &mut TransactionShard, name: usize, now: Now) -> String {
     let id = TransactionalId::from(format!("copier-{name}").as_str());
     let outcome = shard.handle(now, ReplyToken(u64::MAX), TransactionRequest::Describe(id));

@@ -19,10 +19,11 @@ use super::log::Log;
 use super::pending::MetadataCheck;
 use super::world::{Event, World};
 
-/// Later than other faults end: while messages are lost, few transactions fit into one lag.
+/// When topic changes end. This is later than the other faults, because few transactions complete during a metadata lag
+/// while messages are being lost.
 const CHANGES_END_MS: u64 = 25_000;
 
-/// A partition of a topic that comes and goes.
+/// A partition of a topic that is created and deleted during the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Transient {
     /// A re-created topic has its predecessor's name, and an id of its own.
@@ -47,7 +48,7 @@ impl Transient {
 pub(super) struct Topics {
     /// The image after each change.
     images: Vec<Arc<ClusterImage>>,
-    /// Every transient partition that there ever was, oldest first.
+    /// Every transient partition ever created, oldest first.
     pub(super) partitions: Vec<Transient>,
 }
 
@@ -157,7 +158,7 @@ impl World {
             .insert(Place::Transient(transient), Log::new(self.fault));
     }
 
-    /// The topic's leaders may lag too, and go on leading for a while.
+    /// Deletes a topic. Its leaders may lag too, and keep leading for a while.
     fn delete(&mut self, last: Transient) {
         let topic_id = last.tp().topic_id.to_vec().into();
         self.topics
@@ -184,7 +185,8 @@ impl World {
         }
     }
 
-    /// Whether the coordinator accepts these partitions. `leader` is the one whose leader asks, if no client does.
+    /// Whether the coordinator accepts these partitions. `leader` is the partition whose leader sends the request, or
+    /// `None` if a client does.
     pub(super) fn coordinator_knows(&self, partitions: &Partitions, leader: Option<Place>) -> bool {
         let is_transient = |(topic, _): (&TopicName, _)| Place::is_transient(topic);
         if !partitions.iter().any(is_transient) {

@@ -1,4 +1,4 @@
-//! Virtual time, the clients, and what befalls everybody. Who serves them is in `serving`.
+//! Virtual time, the clients and the faults. The server side is in `serving`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -24,17 +24,18 @@ use super::topics::Topics;
 use super::{Counts, Fault, Report};
 use crate::random::Random;
 
-/// When faults end, in ms; when everybody has to have committed again; when everything has come to rest.
+/// The times (ms) at which faults end, by which every client must have committed again, and by which all transactions
+/// must have completed.
 const HEALED: u64 = 15_000;
 const STOPPED: u64 = HEALED + 30_000;
 const AT_REST: u64 = STOPPED + 30_000;
-/// Without an answer for so long a client asks again.
+/// The request timeout (ms), after which a client retries.
 const PATIENCE: u64 = 1_500;
 const COPIERS: usize = 4;
-/// The true time at the moment 0.
+/// The wall-clock time at the start of a run.
 const BEGAN_MS: i64 = 1_700_000_000_000;
 
-/// Which request of which client.
+/// Identifies a client and one of its requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Sender {
     pub(super) client: usize,
@@ -43,19 +44,19 @@ pub(super) struct Sender {
 
 #[derive(Clone, Debug)]
 pub(super) enum Event {
-    /// A client asks for what it wishes.
+    /// A client sends its next request.
     Act(Sender),
     GiveUp(Sender),
     Arrive(Sender, Box<Asked>),
     Answer(Sender, Answer),
-    /// A leader's question reaches the coordinator, and the answer the leader.
+    /// A leader's verification request reaches the coordinator. `Joined` delivers the response.
     Ask(Box<Entering>),
     Joined(Box<Entering>, Result<Partitions, ErrorCode>),
-    /// The followers have it.
+    /// The followers have replicated up to this offset.
     Replicated(Place, LeaderEpoch, Offset),
     /// A marker reaches the partition's leader.
     Mark(Box<Sending>, Option<u64>),
-    /// What became of a marker reaches whoever sees to it.
+    /// The result of writing a marker reaches the broker that sent it.
     Marked(u64, Box<Sending>, Result<(), ErrorCode>),
     Reported(u64, MarkerReport, Result<(), ErrorCode>),
     Attend(u64),
@@ -75,7 +76,7 @@ pub(super) enum Event {
     Compaction,
 }
 
-/// By time, then by the order in which it was foreseen.
+/// A scheduled event, ordered by time and then by scheduling order.
 struct Due(u64, u64, Event);
 
 impl PartialEq for Due {
@@ -103,11 +104,11 @@ pub(super) struct World {
     foreseen: u64,
     pub(super) logs: BTreeMap<Place, Log>,
     pub(super) waiters: BTreeMap<Place, Vec<(Offset, Waiter)>>,
-    /// Loaded while their partitions have a leader that knows everything.
+    /// The coordinators. Each is loaded once its partition's leader has committed its whole log.
     pub(super) transactions: Option<Host<TransactionShard, Asker>>,
     pub(super) groups: Option<Host<GroupShard, Sender>>,
     pub(super) config: TransactionConfig,
-    /// Brokers that see to markers; the coordinator's is the last.
+    /// The brokers that send markers. The last one hosts the coordinator.
     pub(super) seats: BTreeMap<u64, Seat>,
     pub(super) began: tokio::time::Instant,
     clients: Vec<Client>,
@@ -185,7 +186,7 @@ impl World {
         }
         for place in places {
             world.replicate(place);
-            // Those that are blank, too, have coordinators.
+            // Empty partitions need their coordinators loaded too.
             let log = &world.logs[&place];
             let event = Event::Replicated(place, log.epoch, log.end());
             world.after(1, event);
@@ -200,7 +201,7 @@ impl World {
         world
     }
 
-    /// The coordinator knows all ids, and they have few epochs left.
+    /// Starts with every transactional id known to the coordinator and close to exhausting its epochs.
     fn begin_near_the_last_epoch(&mut self) {
         let known = (0..COPIERS).map(|name| {
             let epoch = ProducerEpoch(32_750 + self.random.between(0, 16) as i16);
@@ -234,7 +235,7 @@ impl World {
         self.queue.push(Reverse(due));
     }
 
-    /// How long a message is on its way.
+    /// A random network delay.
     pub(super) fn delay(&mut self) -> u64 {
         if self.is_troubled() && self.random.chance(4) {
             self.random.between(100, 2_500)
@@ -321,8 +322,8 @@ impl World {
         }
     }
 
-    /// Whether a request comes so late that nothing protects from it: where a client goes on in the same epoch, and where a
-    /// process that is no more takes the place of the one after it.
+    /// Whether a request is so late that the protocol cannot guard against it. This is the case if a client has
+    /// continued in the same epoch, or if a dead process's request would fence its successor.
     fn is_harmful(&self, sender: Sender, asked: &Asked) -> bool {
         let client = &self.clients[sender.client];
         let is_repeated = client.attempt != sender.attempt;
@@ -344,13 +345,13 @@ impl World {
         self.after(1, Event::Act(sender));
     }
 
-    /// The client, if this is about what it asked last.
+    /// The client, if it is alive and `sender` is its latest request.
     fn current(&mut self, sender: Sender) -> Option<&mut Client> {
         let client = &mut self.clients[sender.client];
         (!client.gone && client.attempt == sender.attempt).then_some(client)
     }
 
-    /// The client asks again, or the next.
+    /// Schedules the client's next request, which may be a retry.
     fn again(&mut self, sender: Sender, pause: u64) {
         if let Some(client) = self.current(sender) {
             client.attempt += 1;
@@ -488,7 +489,7 @@ impl World {
         }
     }
 
-    // What goes wrong.
+    // Faults.
 
     fn trouble(&mut self) {
         if !self.is_troubled() {
@@ -531,7 +532,7 @@ impl World {
         }
     }
 
-    /// It dies, or stands still, or is replaced and does not know.
+    /// Crashes a random client, pauses it, or replaces it without its knowledge.
     fn trouble_a_client(&mut self) {
         let living: Vec<usize> = (0..self.clients.len())
             .filter(|&at| !self.clients[at].gone && !self.clients[at].replaced)
@@ -544,7 +545,7 @@ impl World {
         let mut next = Client::new(client.name, client.version);
         match kind {
             0 => client.gone = true,
-            // It would take the name from the one after it.
+            // Without a producer id yet, it would fence its successor when it initializes.
             1 if client.me.is_none() => client.gone = true,
             1 => {
                 (client.replaced, client.excused) = (true, true);
@@ -574,7 +575,7 @@ impl World {
         self.judge.fail(invariant, what);
     }
 
-    // The end.
+    // Reads and final checks.
 
     fn read(&mut self) {
         for partition in 0..PARTITIONS {
