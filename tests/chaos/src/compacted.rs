@@ -1,5 +1,5 @@
-//! The compacted topic of a run: how it is made so that cleaners never rest, who writes it, and what its
-//! holders have at the end.
+//! The compacted topic of a run: settings that keep the cleaners busy, its producers, and the final contents of its
+//! replicas.
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
@@ -14,17 +14,17 @@ use crate::{
 };
 
 pub(crate) const PARTITIONS: i32 = 2;
-/// What every broker is told: a cleaner that has nothing to do looks again soon.
+/// A setting for every broker, so that an idle cleaner checks again soon.
 pub(crate) const BROKER_SETTING: (&str, &str) = ("log.cleaner.backoff.ms", "200");
-/// Keys that each producer writes.
+/// The number of keys that each producer writes.
 const KEYS_EACH: Key = 600;
-/// Between two sends of a producer: the machine has the other topic's work to do too.
+/// The interval between a producer's sends. It leaves capacity for the other topics.
 const PACE: Duration = Duration::from_millis(10);
-/// How long tombstones are kept: so short that many go during a run of a minute.
+/// The tombstone retention. It is short enough that many expire during a one-minute run.
 const TOMBSTONES_STAY: Duration = Duration::from_secs(25);
 
-/// Makes the topic. A cleaner finds work every other second: segments end by their age, since no topic may have
-/// smaller ones than 1 MiB.
+/// Creates the topic. Segments roll by age, because they cannot be smaller than 1 MiB, so a cleaner finds work every
+/// two seconds.
 pub(crate) fn create(cluster: &Cluster, further: &[(&'static str, String)]) -> anyhow::Result<Target> {
     let mut configs = vec![
         ("cleanup.policy", "compact".to_owned()),
@@ -41,12 +41,12 @@ pub(crate) fn create(cluster: &Cluster, further: &[(&'static str, String)]) -> a
     })
 }
 
-/// Its producers' habits and work. No key is written by two of them.
+/// The settings and keys of the topic's producers. No two of them write the same key.
 pub(crate) fn producers() -> Vec<(Habits, Keys)> {
     let habits = [
         Habits::idempotent(Duration::from_secs(60)),
         Habits::idempotent(Duration::from_secs(60)).compressing("lz4"),
-        // One that gives up early, as on the other topic.
+        // A producer with a short timeout, as on the other topic.
         Habits::idempotent(Duration::from_secs(4)).compressing("zstd"),
     ];
     (0..)
@@ -61,10 +61,11 @@ pub(crate) fn producers() -> Vec<(Habits, Keys)> {
         .collect()
 }
 
-/// Keys from here on are nobody's.
+/// The first key that none of these producers writes.
 pub(crate) const FIRST_FREE_KEY: Key = 1_000_000;
 
-/// Records what each broker's files hold below the high watermarks `ends`; gives what cannot be read.
+/// Records what each broker's files hold below the high watermarks `ends`. Returns the errors for replicas that cannot
+/// be read.
 pub(crate) fn record_replicas(
     brokers: &[&[PathBuf]],
     topic: &str,

@@ -1,6 +1,8 @@
-//! The control: a loss made on purpose. With acks=1 both followers are stopped, the leader acknowledges
-//! alone, is killed, and the followers go on without what it had. A checker that does not notice is broken.
-//! With `acks=all` the same must lose nothing, unless the binary was built without the ISR check.
+//! A control run that loses records on purpose, to test the checker.
+//!
+//! Both followers are paused, the leader acknowledges with `acks=1` and is killed, and the followers continue without
+//! its records. The checker must detect the loss. With `acks=all` the same steps must lose nothing, unless the binary
+//! was built without the ISR check.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -14,12 +16,12 @@ use crate::{
     topic::TopicView,
 };
 
-/// More than the leader can have sent into the followers' windows and sockets while they stand still.
+/// More data than fits into the paused followers' flow control windows and socket buffers.
 const RECORDS: u32 = 100;
 const RECORD_BYTES: usize = 900_000;
 const HEALED: Duration = Duration::from_secs(180);
 
-/// Makes the history.
+/// Runs the scenario and records its history.
 pub(crate) fn run(binary: &Path, dir: &Path, acks: &str, recorder: &Arc<Recorder>) -> anyhow::Result<()> {
     const BROKERS: u32 = 3;
     let mut cluster = Cluster::start(&ClusterConfig {
@@ -30,7 +32,7 @@ pub(crate) fn run(binary: &Path, dir: &Path, acks: &str, recorder: &Arc<Recorder
         replicas: BROKERS,
         disks: 1,
         hinderable: false,
-        // Nobody is to notice that the followers stand still.
+        // Long timeouts, so that the paused followers are neither fenced nor removed from the ISR.
         settings: vec![
             ("broker.session.timeout.ms", "120000".to_owned()),
             ("replica.lag.time.max.ms", "120000".to_owned()),
@@ -57,7 +59,7 @@ pub(crate) fn run(binary: &Path, dir: &Path, acks: &str, recorder: &Arc<Recorder
         cluster.broker(follower).pause()?;
     }
     let before = recorder.acknowledged();
-    // The client would wait for the others' answers.
+    // Bootstraps from the leader only, because the client would wait for the paused brokers.
     let addresses = target.bootstrap.split(',');
     let of_leader = Target {
         bootstrap: addresses.skip(leader as usize - 1).take(1).collect(),
@@ -73,14 +75,14 @@ pub(crate) fn run(binary: &Path, dir: &Path, acks: &str, recorder: &Arc<Recorder
     for &follower in &followers {
         cluster.broker(follower).resume()?;
     }
-    // With acks=all nothing is acknowledged, and that is right: the sends of this burst are unknown.
+    // With `acks=all` nothing is acknowledged, as expected, and the outcome of these sends is unknown.
     if acks == "1" {
         written?;
     }
     cluster.start_all()?;
     cluster.wait_ready()?;
     view.wait_in_sync(BROKERS, HEALED)?;
-    // Written behind the hole, so that readers pass it.
+    // Writes past the lost offsets, so that readers pass them.
     producer::burst(&target, &habits, recorder, RECORDS, 100)?;
     reader::read_everything::<reader::OfValues>(&target, recorder, HEALED)?;
     Ok(())

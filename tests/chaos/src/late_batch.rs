@@ -1,8 +1,10 @@
-//! The control of what readers of committed records see: a batch arrives when its transaction has been aborted, at a leader
-//! that does not ask whose it is (`transaction.partition.verification.enable=false`). The producer's next commit takes it
-//! along, and a checker that does not notice is broken. A leader that asks refuses the batch.
+//! A control run that causes an aborted read on purpose, to test the checker.
 //!
-//! That takes a producer of the first protocol, which keeps its epoch.
+//! A batch arrives after its transaction was aborted, at a leader that does not verify it
+//! (`transaction.partition.verification.enable=false`). The producer's next commit includes the batch, which the
+//! checker must detect. With verification, the leader rejects the batch.
+//!
+//! This needs a producer of transaction protocol V1, which keeps its epoch between transactions.
 
 use std::{
     path::Path,
@@ -33,7 +35,7 @@ use crate::{
     wire::{Brokers, error, text},
 };
 
-/// The last versions of the first protocol.
+/// The last API versions of transaction protocol V1.
 const INIT_PRODUCER_ID: i16 = 4;
 const ADD_PARTITIONS: i16 = 3;
 const PRODUCE: i16 = 11;
@@ -41,14 +43,14 @@ const END_TXN: i16 = 4;
 const TRANSACTIONAL: i16 = 0x10;
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Whether leaders ask coordinators about batches that begin a transaction.
+/// Whether leaders verify the first batch of a transaction with the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Guard {
     On,
     Off,
 }
 
-/// Makes the history.
+/// Runs the scenario and records its history.
 pub(crate) fn run(binary: &Path, dir: &Path, guard: Guard, recorder: &Arc<Recorder>) -> anyhow::Result<()> {
     let cluster = Cluster::start(&ClusterConfig {
         binary: binary.to_owned(),
@@ -93,7 +95,7 @@ pub(crate) fn run(binary: &Path, dir: &Path, guard: Guard, recorder: &Arc<Record
     Ok(())
 }
 
-/// A producer of the first protocol, which does one thing at a time.
+/// A producer of transaction protocol V1 that sends one request at a time.
 struct Writer<'a> {
     brokers: Brokers,
     target: &'a Target,
@@ -119,7 +121,7 @@ impl<'a> Writer<'a> {
         Ok(writer)
     }
 
-    /// Has the first partition join the transaction.
+    /// Adds partition 0 to the transaction.
     fn add(&mut self) -> anyhow::Result<()> {
         let topic = AddPartitionsToTxnTopic::default()
             .with_name(TopicName(text(&self.target.topic)))
@@ -169,7 +171,7 @@ impl<'a> Writer<'a> {
             .with_producer_id(self.producer_id)
             .with_producer_epoch(self.epoch)
             .with_committed(committed);
-        // Again, until it is complete: markers are written behind the first answer.
+        // The markers are written after the first response. The repeated request succeeds once they are complete.
         self.ask_coordinator(END_TXN, &request, |answer| answer.error_code)?;
         self.ask_coordinator(END_TXN, &request, |answer| answer.error_code)?;
         Ok(())
@@ -189,7 +191,7 @@ impl<'a> Writer<'a> {
         )
     }
 
-    /// Asks whoever is found, until the answer is one that does not say "later".
+    /// Sends a request to the broker that `find` returns, and retries on retriable errors until the timeout.
     fn ask<R: Request>(
         &mut self,
         find: impl Fn(&mut Self) -> anyhow::Result<BrokerId>,

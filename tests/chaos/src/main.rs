@@ -1,8 +1,8 @@
-//! Chaos runs: the real binary as real processes, real librdkafka clients, real faults on a schedule that
-//! its seed determines; at the end the [checker](chaos_checker) says what must not be.
+//! Chaos tests. They run the real binary and real librdkafka clients, and inject faults on a schedule that a seed
+//! determines. The [checker](chaos_checker) then searches the recorded history for anomalies.
 //!
-//! Exit codes: 0, nothing was found (a control: the loss was found); 1, something was; 2, the run itself
-//! did not work.
+//! Exit codes: 0 if no anomaly was found, or a control run found the expected one; 1 otherwise; 2 if the run itself
+//! failed.
 
 mod cluster;
 mod compacted;
@@ -46,7 +46,7 @@ use crate::{
     schedule::{Deck, Shape},
 };
 
-/// Anomalies of one kind that are told in full.
+/// The maximum number of anomalies printed per kind.
 const TOLD: usize = 10;
 
 #[derive(Debug, Parser)]
@@ -117,7 +117,7 @@ fn main() -> ExitCode {
             deck,
             seconds,
         } => {
-            // First of all, whatever comes after.
+            // Prints the seed first, so that it is known whatever happens later.
             println!("seed {seed}");
             let shape = Shape {
                 brokers: if matches!(deck, Deck::Moving | Deck::Healing) {
@@ -159,7 +159,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs in the directory given, or in one that is removed after success and kept after failure.
+/// Runs in the given directory, or in a temporary one that is kept only after a failure.
 fn in_directory(
     given: Option<&Path>,
     run: impl FnOnce(&Path) -> anyhow::Result<bool>,
@@ -185,7 +185,7 @@ fn in_directory(
 fn chaos(ottla: &Path, dir: &Path, game: Game) -> anyhow::Result<bool> {
     let recorder = Arc::new(Recorder::new(&dir.join("history.jsonl"))?);
     let happened = run::run(ottla, dir, game, &recorder);
-    // The file is complete also where the run was not.
+    // Completes the history file even if the run failed.
     let history = recorder.finish()?;
     let mut happened = happened?;
     let report = check(&history, Rules::IDEMPOTENT);

@@ -1,4 +1,4 @@
-//! Partitions that get other replicas all the time: which, and on which brokers, is the seed's.
+//! Continuous partition reassignments. The seed determines the partitions and their target brokers.
 
 use std::{
     path::Path,
@@ -10,14 +10,14 @@ use anyhow::bail;
 
 use crate::{producer::Target, random::Random, schedule::Deck, tool};
 
-/// Between two wishes, in milliseconds.
+/// The range of the pause between two commands, in milliseconds.
 const PAUSE: (u64, u64) = (100, 1500);
-/// With as many replicas, two have each record that is acknowledged: one disk may be lost.
+/// The minimum number of replicas. With three, two have each acknowledged record, so one disk may be lost.
 pub(crate) const FEWEST: u32 = 3;
-/// How long the healed cluster may refuse a wish.
+/// How long the healed cluster may reject a command.
 const TAKEN: Duration = Duration::from_secs(60);
 
-/// One who wants replicas elsewhere.
+/// Issues random reassignments and cancellations.
 pub(crate) struct Mover<'a> {
     binary: &'a Path,
     targets: [&'a Target; 3],
@@ -26,7 +26,7 @@ pub(crate) struct Mover<'a> {
 }
 
 impl<'a> Mover<'a> {
-    /// Where replicas move in the deck.
+    /// Returns a mover if replicas move in this deck.
     pub(crate) fn of(deck: Deck, binary: &'a Path, targets: [&'a Target; 3], brokers: u32) -> Option<Self> {
         matches!(deck, Deck::Moving | Deck::Healing).then(|| Self {
             binary,
@@ -36,7 +36,7 @@ impl<'a> Mover<'a> {
         })
     }
 
-    /// Gives partitions other replicas until told to stop; says how many wishes were taken.
+    /// Reassigns partitions until stopped. Returns the number of commands that succeeded.
     pub(crate) fn run(&self, seed: u64) -> anyhow::Result<usize> {
         let mut random = Random::new(seed);
         let mut taken = 0;
@@ -56,12 +56,12 @@ impl<'a> Mover<'a> {
         Ok(taken)
     }
 
-    /// Ends that.
+    /// Stops the reassignments.
     pub(crate) fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    /// Ends that, and has every broker hold every partition, so that all of them can be compared.
+    /// Stops the reassignments, and gives every broker a replica of every partition so that all can be compared.
     pub(crate) fn finish(&self) -> anyhow::Result<()> {
         self.stop();
         let (brokers, never) = (self.brokers.to_string(), AtomicBool::new(false));
@@ -78,7 +78,7 @@ impl<'a> Mover<'a> {
     }
 }
 
-/// Some of the brokers, in any order.
+/// A random list of at least three brokers, separated by commas.
 fn replicas(random: &mut Random, brokers: u32) -> String {
     let mut all: Vec<String> = (1..=brokers).map(|id| id.to_string()).collect();
     random.shuffle(&mut all);

@@ -1,24 +1,24 @@
-//! What records carry: the value as text, and padding that makes batches of many sizes. A record with a key
-//! carries its key as text, and its version as its value and, since a tombstone has none, in a header.
+//! The contents of records. A record holds its value as text, plus padding that varies the batch sizes. A keyed record
+//! holds its key as text, and its version both as the value and in a header, because a tombstone has no value.
 
 use chaos_checker::{Key, Process, Value, Version};
 use rdkafka::message::{Header, OwnedHeaders};
 
 const VERSION: &str = "version";
 
-/// A value that no other process makes.
+/// A value that is unique to this process and sequence.
 pub(crate) const fn value(process: Process, sequence: u32) -> Value {
     (process as u64) << 32 | sequence as u64
 }
 
-/// The record's bytes: the value, a blank, `padding` times a dot.
+/// The record's bytes: the value, a space, and `padding` dots.
 pub(crate) fn encode(value: Value, padding: usize) -> Vec<u8> {
     let mut bytes = format!("{value} ").into_bytes();
     bytes.resize(bytes.len() + padding, b'.');
     bytes
 }
 
-/// The value in a record; `None` for bytes that [`encode`] did not make.
+/// The value in a record, or `None` for bytes that [`encode`] did not produce.
 pub(crate) fn decode(bytes: &[u8]) -> Option<Value> {
     let blank = bytes.iter().position(|&byte| byte == b' ')?;
     let (digits, padding) = bytes.split_at(blank);
@@ -42,7 +42,7 @@ pub(crate) fn version_header(version: Version) -> OwnedHeaders {
     })
 }
 
-/// What a record with a key says in all of its parts; `None` where they are not as they are made here.
+/// Decodes a keyed record's key and version. Returns `None` if any part is malformed or the parts disagree.
 pub(crate) fn decode_key<'a>(
     key: Option<&[u8]>,
     payload: Option<&[u8]>,

@@ -1,4 +1,4 @@
-//! Producers: librdkafka as anybody would use it, and a record of how each send ended.
+//! Ordinary librdkafka producers that record the outcome of each send.
 
 use std::{
     collections::HashMap,
@@ -24,24 +24,24 @@ use crate::{
     work::{Sent, Work, Write, partition_of},
 };
 
-/// What is sent to a cluster that is whole has its answer within this.
+/// The timeout for a healthy cluster to respond to a send.
 const ANSWERED: Duration = Duration::from_secs(180);
 
 /// How a producer behaves.
 #[derive(Clone, Debug)]
 pub(crate) struct Habits {
-    /// librdkafka's properties, over the common ones.
+    /// librdkafka properties that override the common ones.
     pub(crate) properties: HashMap<&'static str, String>,
-    /// Between two sends.
+    /// The interval between sends.
     pub(crate) pace: Duration,
-    /// After this it is thrown away with all that is on its way, and made anew.
+    /// After this long the producer is dropped with its records in flight, and a new one is created.
     pub(crate) life: Duration,
-    /// Records bear a time that no broker takes: they must be refused, and never be read.
+    /// Records have a timestamp that no broker accepts. They must be rejected and never be read.
     pub(crate) from_the_future: bool,
 }
 
 impl Habits {
-    /// Idempotent, acks=all.
+    /// An idempotent producer with `acks=all`.
     pub(crate) fn idempotent(message_timeout: Duration) -> Self {
         Self {
             properties: HashMap::from([
@@ -55,19 +55,19 @@ impl Habits {
         }
     }
 
-    /// With so much time between two sends.
+    /// Sets the interval between sends.
     pub(crate) const fn at_pace(mut self, pace: Duration) -> Self {
         self.pace = pace;
         self
     }
 
-    /// With compressed batches.
+    /// Sets the compression codec.
     pub(crate) fn compressing(mut self, codec: &str) -> Self {
         self.properties.insert("compression.type", codec.to_owned());
         self
     }
 
-    /// Sends what must be refused, now and then.
+    /// A producer that occasionally sends records that must be rejected.
     pub(crate) fn refused() -> Self {
         Self {
             pace: Duration::from_millis(250),
@@ -77,7 +77,7 @@ impl Habits {
     }
 }
 
-/// Where answers go, with the process that waits for them.
+/// Records the delivery reports of one process.
 #[derive(Clone, Debug)]
 struct Answers {
     process: Process,
@@ -100,7 +100,7 @@ impl ProducerContext for Answers {
 
     fn delivery(&self, result: &DeliveryResult<'_>, sent: Self::DeliveryOpaque) {
         let outcome = match result {
-            // A negative offset is librdkafka's way of saying that it was not told.
+            // librdkafka reports a negative offset if the broker did not return one.
             Ok(message) => Outcome::Acknowledged {
                 offset: Some(message.offset()).filter(|&offset| offset >= 0),
             },
@@ -115,8 +115,8 @@ impl ProducerContext for Answers {
     }
 }
 
-/// Errors of the record itself: the broker looks at it before it appends anything, and no retry changes
-/// what it is.
+/// Whether the record was definitely rejected. The broker checks for these errors before it appends, and a retry cannot
+/// change the result.
 fn is_refusal(error: &KafkaError) -> bool {
     matches!(
         error.rdkafka_error_code(),
@@ -132,7 +132,7 @@ pub(crate) struct Target {
     pub(crate) partitions: i32,
 }
 
-/// Produces until told to stop, then waits for what is on its way. Fails only where no client can be made.
+/// Produces until stopped, then waits for the records in flight. Fails only if a client cannot be created.
 pub(crate) fn run(
     target: &Target,
     habits: &Habits,
@@ -148,7 +148,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// One process's life.
+/// Runs one producer instance, which the history counts as one process.
 fn live(
     target: &Target,
     habits: &Habits,
@@ -162,7 +162,7 @@ fn live(
     let death = Instant::now() + habits.life;
     while !stop.load(Ordering::Relaxed) {
         if Instant::now() > death {
-            // Dropped with all that is on its way, as a program that crashes would.
+            // Drops the producer with its records in flight, as a crash would.
             recorder.note(process, "this producer ends without waiting for its answers");
             return Ok(());
         }
@@ -204,7 +204,7 @@ fn client(
         .context("cannot make a producer")
 }
 
-/// Hands a record to librdkafka, waiting for room in its queue.
+/// Passes a record to librdkafka, waiting for space in its queue.
 fn send(
     producer: &ThreadedProducer<Answers>,
     target: &Target,
@@ -220,7 +220,7 @@ fn send(
     if habits.from_the_future {
         record = record.timestamp(far_ahead());
     }
-    // What could not be handed over was never sent: its send stays without an answer.
+    // A record that could not be queued was never sent, and has no outcome in the history.
     while let Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), back)) = producer.send(record)
     {
         if stop.load(Ordering::Relaxed) {
@@ -231,14 +231,14 @@ fn send(
     }
 }
 
-/// Milliseconds since 1970. Brokers take an hour from now by default; those whose clocks are set wrong take more, and
-/// not that much.
+/// A timestamp 400 days ahead, in milliseconds since 1970. Brokers accept one hour ahead by default. Runs with wrong
+/// clocks allow more, but not this much.
 fn far_ahead() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     (now + Duration::from_secs(400 * 24 * 3600)).as_millis() as i64
 }
 
-/// Sends `count` records of `padding` bytes to partition 0 and waits until each has its answer.
+/// Sends `count` records with `padding` bytes to partition 0, and waits for all outcomes.
 pub(crate) fn burst(
     target: &Target,
     habits: &Habits,
@@ -253,8 +253,8 @@ pub(crate) fn burst(
     })
 }
 
-/// Writes a key of its own, from `first` on, to the end of each partition, so that no partition ends with a
-/// record that compaction may take: who reads up to the last offset is given one there.
+/// Appends a unique key, starting at `first`, to each partition. Compaction cannot remove it, so a consumer always gets
+/// a record at the last offset.
 pub(crate) fn mark_ends(target: &Target, recorder: &Arc<Recorder>, first: Key) -> anyhow::Result<()> {
     let habits = Habits::idempotent(ANSWERED);
     all_at_once(target, &habits, recorder, |_| {

@@ -1,7 +1,7 @@
-//! The one source of chance in a schedule: SplitMix64, written out here so that a seed means the same
-//! schedule on every machine and after every update of a dependency.
+//! The only source of randomness in a schedule. SplitMix64 is implemented here so that a seed gives the same schedule
+//! on every machine and after every dependency update.
 
-/// A stream of numbers that its seed determines.
+/// A deterministic random number generator.
 #[derive(Clone, Debug)]
 pub(crate) struct Random {
     state: u64,
@@ -20,22 +20,22 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`, which must not be zero. (The bias of the remainder is of no matter here.)
+    /// A number below `bound`, which must not be zero. The modulo bias does not matter here.
     pub(crate) const fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound
     }
 
-    /// A number of `low..=high`.
+    /// A number in `low..=high`.
     pub(crate) const fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high - low + 1)
     }
 
-    /// True once in `n` times.
+    /// True with a probability of one in `n`.
     pub(crate) const fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }
 
-    /// Brings `items` into a random order.
+    /// Shuffles `items`.
     pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             let other = self.below(last as u64 + 1) as usize;

@@ -1,5 +1,4 @@
-//! Readers: consumers that follow the partitions while faults happen, and the one that reads everything
-//! when all is over.
+//! The consumers that follow the partitions during faults, and the final read of all records.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,31 +21,31 @@ use rdkafka::{
 
 use crate::{payload, producer::Target, random::Random, recorder::Recorder};
 
-/// A reader that sees nothing new tells what it has after this.
+/// The poll timeout. A reader that gets nothing for this long records what it has received.
 const POLL: Duration = Duration::from_millis(200);
-/// Records that go into one event of the history at most.
+/// The maximum number of records per history event.
 const MOST: usize = 500;
-/// How many records a reader that is made anew reads a second time.
+/// The limit on how many records a restarted reader reads again.
 const AGAIN: u64 = 200;
-/// What a record is called that carries no value of ours: no send ever has this one.
+/// The value recorded for a record that cannot be decoded. No producer sends it.
 const NOT_OURS: Value = Value::MAX;
 
-/// What a topic's records are to the history.
+/// How a topic's records are represented in the history.
 pub(crate) trait Content {
-    /// A record as it is told.
+    /// A record as it appears in the history.
     type Record: Debug;
 
-    /// What a reader was given.
+    /// Converts a consumed message.
     fn record(message: &BorrowedMessage<'_>) -> Self::Record;
-    /// A reader begins somewhere.
+    /// The event for a reader that starts on a partition.
     fn assigned(partition: Partition) -> Event;
-    /// A reader was given these.
+    /// The event for records that a reader received.
     fn polled(partition: Partition, records: Vec<Self::Record>) -> Event;
-    /// These are there at the end.
+    /// The event for the final read of a partition.
     fn at_the_end(partition: Partition, records: Vec<Self::Record>) -> Event;
 }
 
-/// The topic where each record counts.
+/// The topic of unique values, in which every record must survive.
 #[derive(Debug)]
 pub(crate) struct OfValues;
 
@@ -101,7 +100,7 @@ impl Content for OfKeys {
     }
 }
 
-/// A record of the compacted topic, wherever it was read.
+/// Converts a record of the compacted topic, whether a consumer read it or it came from a log file.
 pub(crate) fn key_record<'a>(
     offset: i64,
     key: Option<&[u8]>,
@@ -109,7 +108,7 @@ pub(crate) fn key_record<'a>(
     headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
 ) -> KeyRecord {
     let decoded = payload::decode_key(key, payload, headers);
-    // What is not ours was sent by nobody.
+    // An undecodable record gets a key and version that no producer sends.
     let (key, version) = decoded.unwrap_or((Key::MAX, Version::MAX));
     KeyRecord {
         offset,
@@ -128,7 +127,7 @@ fn config(target: &Target, process: Process) -> ClientConfig {
     config
         .set("bootstrap.servers", &target.bootstrap)
         .set("client.id", format!("chaos-{process}"))
-        // Needed for an assignment; no group is ever joined.
+        // librdkafka needs a group id for an assignment. The consumer never joins the group.
         .set("group.id", "chaos")
         .set("enable.auto.commit", "false")
         // An offset that is out of range must not go unnoticed.
@@ -138,8 +137,8 @@ fn config(target: &Target, process: Process) -> ClientConfig {
     config
 }
 
-/// Where each partition ends for who reads at this `isolation.level`. To who leaves out what is not committed, brokers name
-/// the first record of the oldest transaction that is open.
+/// The end offset of each partition at this `isolation.level`. For `read_committed` it is the last stable offset, the
+/// first offset of the oldest open transaction.
 fn ends(
     target: &Target,
     process: Process,
@@ -172,7 +171,7 @@ fn assign(consumer: &BaseConsumer, target: &Target, from: &BTreeMap<Partition, i
         .context("cannot assign the partitions")
 }
 
-/// Reads until told to stop; now and then as a new process that begins a little earlier.
+/// Reads until stopped. The consumer periodically restarts as a new process from a slightly earlier offset.
 pub(crate) fn run<C: Content>(
     target: &Target,
     seed: u64,
@@ -216,7 +215,7 @@ fn live<C: Content>(
             }
             Some(Err(error)) => {
                 recorder.note(process, &format!("reading: {error}"));
-                // After an offset out of range the partition would stand still: it goes on where it was.
+                // The partition would stall after an out-of-range error, so reassign it at the same offset.
                 if error.rdkafka_error_code() == Some(rdkafka::types::RDKafkaErrorCode::AutoOffsetReset) {
                     assign(&consumer, target, next)?;
                 }
@@ -229,7 +228,7 @@ fn live<C: Content>(
     Ok(())
 }
 
-/// Records by partition, in the order in which they were given.
+/// Received records by partition, in order.
 #[derive(Debug)]
 struct Given<C: Content> {
     records: BTreeMap<Partition, Vec<C::Record>>,
@@ -260,8 +259,8 @@ impl<C: Content> Given<C> {
     }
 }
 
-/// Reads every partition from its beginning to its high watermark, and gives the high watermarks. Before that, transactions
-/// that are open end: their coordinators abort them.
+/// Reads every partition from its beginning to its high watermark, and returns the high watermarks. First waits until
+/// the coordinators have aborted all open transactions.
 pub(crate) fn read_everything<C: Content>(
     target: &Target,
     recorder: &Recorder,

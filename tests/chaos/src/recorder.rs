@@ -1,4 +1,4 @@
-//! The history as it comes: every event in a file at once, and in memory for the checker.
+//! Records the history. Each event is written to a file as it happens, and kept in memory for the checker.
 
 use std::{
     collections::BTreeMap,
@@ -17,21 +17,21 @@ use chaos_checker::{Entry, Event, Outcome, Partition, Process};
 
 use crate::transactions::FIRST_PARTITION;
 
-/// The harness itself, where it has something to note.
+/// The process id of the harness's own notes.
 const HARNESS: Process = 0;
 
-/// The topic that a partition is of.
+/// The topics of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Topic {
-    /// The one where each record counts.
+    /// The topic of unique values, in which every record must survive.
     Values,
-    /// The compacted one.
+    /// The compacted topic.
     Keys,
-    /// The one that is written in transactions.
+    /// The transactional topic.
     Transactions,
 }
 
-/// Takes the events of all clients.
+/// Collects the events of all clients.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     began: Instant,
@@ -66,7 +66,7 @@ impl Recorder {
         })
     }
 
-    /// A number for a new client.
+    /// Allocates a process id for a new client.
     pub(crate) fn new_process(&self) -> Process {
         self.next_process.fetch_add(1, Ordering::Relaxed)
     }
@@ -89,7 +89,7 @@ impl Recorder {
         inner.entries.push(entry);
     }
 
-    /// Notes something for people, and tells it at once.
+    /// Prints a note and adds it to the history.
     pub(crate) fn say(&self, text: &str) {
         println!("[{:7.1} s] {text}", self.began.elapsed().as_secs_f64());
         self.note(HARNESS, text);
@@ -104,7 +104,7 @@ impl Recorder {
         );
     }
 
-    /// Whether every one of so many partitions of a topic has acknowledged something since then.
+    /// Whether each of the topic's partitions has acknowledged a record after `since`.
     pub(crate) fn all_acknowledged_since(&self, topic: Topic, partitions: i32, since: Instant) -> bool {
         let inner = self.lock();
         (0..partitions).all(|partition| {
@@ -119,7 +119,7 @@ impl Recorder {
         self.lock().acknowledged
     }
 
-    /// The whole history; its file is complete.
+    /// Flushes the history file and returns the whole history.
     pub(crate) fn finish(&self) -> anyhow::Result<Vec<Entry>> {
         let mut inner = self.lock();
         let flushed = inner.file.flush();
@@ -131,13 +131,13 @@ impl Recorder {
         Ok(std::mem::take(&mut inner.entries))
     }
 
-    /// A client thread that panicked had recorded its last event whole.
+    /// Ignores poisoning, because a client thread that panicked had recorded its last event completely.
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Where something was acknowledged by this event.
+/// The partition in which this event acknowledges a record, if it does.
 const fn acknowledged_in(event: &Event) -> Option<(Topic, Partition)> {
     match *event {
         Event::Answered {

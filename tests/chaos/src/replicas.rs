@@ -1,5 +1,5 @@
-//! The brokers' own files: below the high watermark, replicas hold the same bytes; those of a compacted topic,
-//! which each cleans for itself, hold the same last value of each key, which is the checker's to say.
+//! Reads and compares the brokers' log files. Replicas must hold the same bytes below the high watermark. Replicas of a
+//! compacted topic are cleaned independently, so the checker compares only each key's last value.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,18 +19,18 @@ use storage::format::{FileKind, SWAP_SUFFIX};
 
 use crate::reader::key_record;
 
-/// How long a log's files may go on changing although nobody writes: cleaners come to an end.
+/// The timeout for cleaners to stop changing a log's files after writes have stopped.
 const CLEAN: Duration = Duration::from_secs(180);
 const LOOK: Duration = Duration::from_millis(50);
 
-/// A batch, short enough to keep all of them.
+/// A fingerprint of a batch, small enough to keep for all batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct BatchPrint {
     base: i64,
     last: i64,
     leader_epoch: i32,
     size: usize,
-    /// Of all of its bytes, those in front of the batch's own checksum included.
+    /// The checksum of the whole batch, including the bytes that its own CRC does not cover.
     checksum: u32,
 }
 
@@ -49,8 +49,8 @@ pub(crate) fn directory_of(disks: &[PathBuf], replica: &str) -> anyhow::Result<P
     Ok(first)
 }
 
-/// Compares each partition's `.log` files on every broker's disks; gives what differs, and how
-/// many batches were compared.
+/// Compares each partition's `.log` files across all brokers. Returns the differences and the number of batches
+/// compared.
 pub(crate) fn compare(
     brokers: &[&[PathBuf]],
     topic: &str,
@@ -113,8 +113,8 @@ fn batches_below(directory: &Path, end: i64) -> anyhow::Result<Vec<BatchPrint>> 
     Ok(batches)
 }
 
-/// What a partition of a compacted topic holds in a broker's data directory below `end`. A cleaner may
-/// exchange files meanwhile: what counts is a look before and after which they were the same.
+/// The records below `end` in a compacted partition's directory. A cleaner may swap files meanwhile, so the read is
+/// retried until the directory listing is the same before and after it.
 pub(crate) fn keys_below(directory: &Path, end: i64) -> anyhow::Result<Vec<KeyRecord>> {
     let deadline = Instant::now() + CLEAN;
     loop {
@@ -145,7 +145,7 @@ impl Listing {
             fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))?
         {
             let entry = entry?;
-            // One that has gone since is no longer listed.
+            // Skips a file that was deleted meanwhile.
             if let Ok(metadata) = entry.metadata() {
                 let name = entry.file_name().to_string_lossy().into_owned();
                 files.insert((name, metadata.ino(), metadata.len()));
@@ -154,7 +154,7 @@ impl Listing {
         Ok(Self(files))
     }
 
-    /// No segment is being put in the place of others.
+    /// Whether no segment swap is in progress.
     fn is_whole(&self) -> bool {
         !self.0.iter().any(|(name, _, _)| name.ends_with(SWAP_SUFFIX))
     }
@@ -179,7 +179,7 @@ fn read_keys_below(directory: &Path, end: i64) -> anyhow::Result<Vec<KeyRecord>>
     Ok(records)
 }
 
-/// Gives the batches of a partition's directory that begin below `end`, in order, each with its header.
+/// Calls `to` with the header and bytes of each batch that begins below `end`, in order.
 fn each_batch_below(
     directory: &Path,
     end: i64,
@@ -204,7 +204,7 @@ fn each_batch_below(
     Ok(())
 }
 
-/// The files with batches, in order.
+/// The segment files, in offset order.
 fn segments(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut segments = Vec::new();
     for entry in fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))? {

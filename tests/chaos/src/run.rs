@@ -1,4 +1,5 @@
-//! A run: clients at work, faults on schedule, then healing, the last reading, and the verdict's material.
+//! One chaos run: starts the clients, injects the scheduled faults, heals the cluster, and collects the final reads for
+//! the checker.
 
 use std::{
     collections::BTreeMap,
@@ -30,34 +31,34 @@ use crate::{
     work::Values,
 };
 
-/// After healing, when every node is ready, each partition acknowledges again within this.
+/// The timeout for every partition to acknowledge records again, once all nodes are ready after healing.
 const WRITES_RESUME: Duration = Duration::from_secs(120);
-/// After healing, each replica is in sync again within this.
+/// The timeout for all replicas to be in sync again after healing.
 const IN_SYNC_AGAIN: Duration = Duration::from_secs(120);
-/// How long the last reader waits for the next record.
+/// How long the final read waits for the next record.
 const READ: Duration = Duration::from_secs(180);
 
-/// What happened, apart from the history.
+/// The results of a run that are not in the history.
 #[derive(Debug, Default)]
 pub(crate) struct Happened {
     /// How often each kind of fault was injected.
     pub(crate) faults: BTreeMap<&'static str, usize>,
-    /// What went wrong that no history shows: a node that ended by itself, replicas that differ, a
+    /// Failures that the history does not show, such as a node that exited unexpectedly, replicas that differ, or a
     /// cluster that does not heal.
     pub(crate) failures: Vec<String>,
     pub(crate) batches_compared: usize,
     pub(crate) done: Done,
-    /// System calls that returned late on purpose.
+    /// The number of system calls that were delayed.
     pub(crate) late_calls: usize,
-    /// Changes of topics' settings.
+    /// The number of changes to topic settings.
     pub(crate) settings_changed: usize,
-    /// Times that a partition was given other replicas.
+    /// The number of reassignment commands that succeeded.
     pub(crate) moves: usize,
-    /// What the verdict on the compacted topic depends on.
+    /// Observations needed to interpret the result for the compacted topic.
     pub(crate) watched: Watched,
 }
 
-/// What is played: a deck and a seed, against a cluster of this shape, for so long.
+/// The parameters of a run: its deck of faults, seed, cluster shape and duration.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Game {
     pub(crate) deck: Deck,
@@ -66,7 +67,7 @@ pub(crate) struct Game {
     pub(crate) duration: Duration,
 }
 
-/// Plays in the empty directory `dir`.
+/// Executes a run in the empty directory `dir`.
 pub(crate) fn run(
     binary: &Path,
     dir: &Path,
@@ -110,7 +111,7 @@ pub(crate) fn run(
         let habits = [
             Habits::idempotent(Duration::from_secs(60)),
             Habits::idempotent(Duration::from_secs(60)),
-            // One that gives up early: many sends of which nobody knows, and new producer epochs.
+            // A producer with a short timeout, which causes many unknown outcomes and new producer epochs.
             Habits::idempotent(Duration::from_secs(4)),
             Habits::refused(),
         ];
@@ -155,7 +156,7 @@ pub(crate) fn run(
             .filter(|_| deck == Deck::Moving)
             .map(|mover| scope.spawn(move || mover.run(seed)));
         let played = play(&mut cluster, &view, game, mover, recorder, &mut happened);
-        // Whatever happened: nobody is left running.
+        // Stops all threads, even after an error.
         mover.inspect(|mover| mover.stop());
         stop_writing.store(true, Ordering::Relaxed);
         let wrote = join(clients);
@@ -205,7 +206,7 @@ pub(crate) fn run(
         recorder,
     ));
     happened.failures.extend(cluster.fallen()?);
-    // What they have written can be read by them.
+    // Checks that the controllers can read back what they have written.
     if let Err(error) = cluster.restart_controllers() {
         happened.failures.push(format!("after all was over: {error:#}"));
     }
@@ -227,7 +228,7 @@ fn cluster_config(binary: &Path, dir: &Path, game: Game) -> ClusterConfig {
         ),
     ];
     if deck == Deck::Slow {
-        // A wrong clock has no more than seconds to delete something.
+        // A clock is wrong for only a few seconds, so retention must run often.
         settings.push(("log.retention.check.interval.ms", "500".to_owned()));
     }
     let mut replicas = shape.brokers;
@@ -250,7 +251,7 @@ fn cluster_config(binary: &Path, dir: &Path, game: Game) -> ClusterConfig {
     }
 }
 
-/// Where the brokers are, in their order.
+/// The brokers' addresses, in broker order.
 fn addresses(target: &Target) -> anyhow::Result<Vec<SocketAddr>> {
     let addresses = target.bootstrap.split(',').map(str::parse);
     addresses
@@ -258,7 +259,7 @@ fn addresses(target: &Target) -> anyhow::Result<Vec<SocketAddr>> {
         .with_context(|| format!("{} are no addresses", target.bootstrap))
 }
 
-/// Faults until the time is over, then healing.
+/// Injects faults for the run's duration, then heals the cluster.
 fn play(
     cluster: &mut Cluster,
     view: &TopicView,

@@ -1,4 +1,4 @@
-//! Settings of the topics that change all the time: which, to what, in which order is the seed's.
+//! Continuous changes of topic settings. The seed determines the keys, the values and their order.
 
 use std::{
     path::Path,
@@ -8,11 +8,11 @@ use std::{
 
 use crate::{producer::Target, random::Random, schedule::CLOCK_HOURS, tool};
 
-/// Between two changes, in milliseconds.
+/// The range of the pause between two changes, in milliseconds.
 const PAUSE: (u64, u64) = (100, 900);
 
 const HOUR_MS: u64 = 3_600_000;
-/// Values that never delete what the run has written, and lose nothing by themselves.
+/// The possible values. None of them deletes or loses the run's records by itself.
 const CHANGES: [(&str, &[&str]); 4] = [
     ("min.insync.replicas", &["1", "2"]),
     ("retention.ms", &["3600000", "7200000", "604800000"]),
@@ -20,8 +20,8 @@ const CHANGES: [(&str, &[&str]); 4] = [
     ("segment.bytes", &["1048576", "4194304"]),
 ];
 
-/// What both topics are made with: a clock that is hours ahead, and believed, deletes everything; one that is behind
-/// makes no broker refuse a record.
+/// Topic settings for runs with wrong clocks. A broker that trusts a clock that is hours ahead would delete everything,
+/// and a clock that is behind does not cause records to be rejected.
 pub(crate) fn for_wrong_clocks() -> [(&'static str, String); 2] {
     [
         ("retention.ms", HOUR_MS.to_string()),
@@ -32,9 +32,9 @@ pub(crate) fn for_wrong_clocks() -> [(&'static str, String); 2] {
     ]
 }
 
-/// One change.
+/// Draws a random key and value.
 fn change(random: &mut Random) -> (&'static str, &'static str) {
-    // Every other one is the setting that acknowledgements depend on.
+    // At least half of the changes are to `min.insync.replicas`, on which acknowledgements depend.
     let index = if random.one_in(2) {
         0
     } else {
@@ -44,8 +44,8 @@ fn change(random: &mut Random) -> (&'static str, &'static str) {
     (key, values[random.below(values.len() as u64) as usize])
 }
 
-/// Changes the topic's settings until told to stop; gives how many changes were taken. In an election of controllers
-/// some are not.
+/// Changes the topic's settings until stopped. Returns the number of changes that succeeded; some fail during
+/// controller elections.
 pub(crate) fn run(binary: &Path, target: &Target, seed: u64, stop: &AtomicBool) -> anyhow::Result<usize> {
     let mut random = Random::new(seed);
     let mut taken = 0;

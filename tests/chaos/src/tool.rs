@@ -1,4 +1,4 @@
-//! The program under test as an operator's tool, beside everything else.
+//! Runs admin commands of the binary under test during a chaos run.
 
 use std::{
     path::{Path, PathBuf},
@@ -10,11 +10,11 @@ use std::{
 use anyhow::{Context, ensure};
 
 const LOOK: Duration = Duration::from_millis(20);
-/// A command succeeds within this, whoever dies meanwhile and comes back.
+/// The timeout for a retried command to succeed, even if nodes are killed and restarted meanwhile.
 const PATIENCE: Duration = Duration::from_secs(180);
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// The tool, for one cluster.
+/// The admin CLI for one cluster.
 #[derive(Debug)]
 pub(crate) struct Tool {
     pub(crate) binary: PathBuf,
@@ -22,12 +22,12 @@ pub(crate) struct Tool {
 }
 
 impl Tool {
-    /// Runs a command again and again, until it succeeds.
+    /// Retries a command until it succeeds.
     pub(crate) fn insist(&self, command: &[&str]) -> anyhow::Result<()> {
         self.insist_on_any(&[command])
     }
 
-    /// Runs the commands in turns, until one succeeds.
+    /// Tries the commands in turn until one succeeds.
     pub(crate) fn insist_on_any(&self, commands: &[&[&str]]) -> anyhow::Result<()> {
         let deadline = Instant::now() + PATIENCE;
         let is_late = || Instant::now() > deadline;
@@ -42,8 +42,7 @@ impl Tool {
     }
 }
 
-/// Runs a command to its end, or until told to stop; says whether it succeeded. In an election of controllers some do
-/// not.
+/// Runs a command until it exits or `stop` is set. Returns whether it succeeded; some fail during controller elections.
 pub(crate) fn run(
     binary: &Path,
     bootstrap: &str,

@@ -1,4 +1,4 @@
-//! What the brokers say about the topics: who leads, who is in sync.
+//! The topics' leaders and ISRs, as the brokers report them.
 
 use std::{
     collections::BTreeSet,
@@ -15,10 +15,10 @@ use rdkafka::{
 use crate::producer::Target;
 
 const LOOK: Duration = Duration::from_millis(200);
-/// One question; brokers that do not answer are passed over by the client.
+/// The timeout of one metadata request. The client skips brokers that do not respond.
 const ANSWER: Duration = Duration::from_secs(5);
 
-/// A client that asks for metadata only.
+/// A client that only fetches metadata.
 pub(crate) struct TopicView {
     consumer: BaseConsumer,
     topics: Vec<String>,
@@ -28,14 +28,14 @@ pub(crate) struct TopicView {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionState {
     pub(crate) partition: Partition,
-    /// `None` where there is none.
+    /// `None` if the partition has no leader.
     pub(crate) leader: Option<u32>,
     pub(crate) replicas: BTreeSet<i32>,
     pub(crate) in_sync: BTreeSet<i32>,
 }
 
 impl TopicView {
-    /// Of these topics, of one cluster. There must be one.
+    /// Creates a view of these topics. There must be at least one, and all must be in the same cluster.
     pub(crate) fn new(targets: &[&Target]) -> anyhow::Result<Self> {
         let consumer = ClientConfig::new()
             .set("bootstrap.servers", &targets[0].bootstrap)
@@ -79,7 +79,7 @@ impl TopicView {
             .collect())
     }
 
-    /// The broker that leads a partition of the first topic; `None` while none does, or nobody says so.
+    /// The leader of a partition of the first topic. `None` if there is no leader or no broker responds.
     pub(crate) fn leader(&self, partition: Partition) -> Option<u32> {
         let states = self.partitions_of(self.first_topic()).ok()?;
         states
@@ -88,7 +88,7 @@ impl TopicView {
             .and_then(|state| state.leader)
     }
 
-    /// Waits until every partition has a leader and so many replicas in sync.
+    /// Waits until every partition has a leader and at least `replicas` in-sync replicas.
     pub(crate) fn wait_in_sync(&self, replicas: u32, patience: Duration) -> anyhow::Result<()> {
         let is_whole =
             |state: &PartitionState| state.leader.is_some() && state.in_sync.len() >= replicas as usize;
@@ -108,7 +108,7 @@ impl TopicView {
         patience: Duration,
     ) -> anyhow::Result<()> {
         let deadline = Instant::now() + patience;
-        // A broker that has just come back may still tell the past: it has to be so twice.
+        // A broker that has just returned may report stale metadata, so the condition must hold twice in a row.
         let mut twice = false;
         loop {
             let states = self.partitions();

@@ -1,5 +1,5 @@
-//! What is looked at while faults go on, and what the verdict on a compacted topic depends on: for how long a
-//! replica was away, and whether logs were cleaned at all.
+//! Monitors the compacted topic during faults. Interpreting its result requires knowing how long a replica was out of
+//! sync, and whether logs were cleaned at all.
 
 use std::{
     collections::BTreeMap,
@@ -15,26 +15,24 @@ use storage::metric_names::CLEANER_RUNS_TOTAL;
 use crate::topic::{PartitionState, TopicView};
 
 const LOOK: Duration = Duration::from_millis(500);
-/// A broker that is down or stands still is not waited for.
+/// A short timeout, so that a broker that is down or paused does not block the watcher.
 const ANSWER: Duration = Duration::from_millis(300);
 
-/// What was seen.
+/// The watcher's observations.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watched {
     /// The longest time that a replica was not seen in sync.
     pub(crate) longest_away: Duration,
-    /// How many logs each broker has cleaned, at least: what it did between the last look and its death is
-    /// not known.
+    /// A lower bound on each broker's cleaner runs. Runs between the last poll and a kill are not counted.
     pub(crate) cleanings: Vec<u64>,
 }
 
-/// Watches the topic of `view` on so many brokers until told to stop. `addresses` are the brokers' client
-/// ports.
+/// Watches the topic of `view` until stopped. `addresses` are the brokers' client ports.
 pub(crate) fn run(view: &TopicView, addresses: &[SocketAddr], stop: &AtomicBool) -> Watched {
     let mut away = Away::default();
     let mut cleanings = vec![Cleanings::default(); addresses.len()];
     loop {
-        // Looked at once more after the end.
+        // Polls once more after the stop.
         let last = stop.load(Ordering::Relaxed);
         let states = view.partitions().unwrap_or_default();
         away.look(Instant::now(), &states, addresses.len());
@@ -53,7 +51,7 @@ pub(crate) fn run(view: &TopicView, addresses: &[SocketAddr], stop: &AtomicBool)
     }
 }
 
-/// For how long replicas were not in sync. While nobody says who is, nobody is.
+/// Tracks how long replicas were out of sync. While no metadata is available, all count as out of sync.
 #[derive(Debug, Default)]
 struct Away {
     last_seen: BTreeMap<(Partition, i32), Instant>,
@@ -74,7 +72,7 @@ impl Away {
     }
 }
 
-/// A broker's count of cleanings, which begins anew with each of its processes.
+/// Sums a broker's cleaner runs across restarts, which reset its counter.
 #[derive(Clone, Debug, Default)]
 struct Cleanings {
     last: u64,
@@ -90,7 +88,7 @@ impl Cleanings {
     }
 }
 
-/// A counter that nothing was counted in may not be there.
+/// Reads the counter of cleaner runs, which may be absent while it is zero.
 fn counted(page: &str) -> u64 {
     let count = page
         .lines()
@@ -98,7 +96,7 @@ fn counted(page: &str) -> u64 {
     count.and_then(|count| count.trim().parse().ok()).unwrap_or(0)
 }
 
-/// A node's page of metrics, where it answers.
+/// Fetches a node's metrics page. Returns `None` if the node does not respond.
 pub(crate) fn metrics(address: SocketAddr) -> Option<String> {
     let mut connection = TcpStream::connect_timeout(&address, ANSWER).ok()?;
     connection.set_read_timeout(Some(ANSWER)).ok()?;
@@ -128,7 +126,7 @@ mod tests {
         let after = |seconds| start + Duration::from_secs(seconds);
         away.look(after(0), &state(&[1, 2]), 2);
         away.look(after(1), &state(&[1]), 2);
-        // Nobody knows.
+        // No metadata is available.
         away.look(after(5), &[], 2);
         away.look(after(8), &state(&[1, 2]), 2);
         away.look(after(9), &state(&[1, 2]), 2);

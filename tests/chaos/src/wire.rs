@@ -1,4 +1,4 @@
-//! A Kafka client of single requests, for what librdkafka does not speak.
+//! A minimal Kafka client that sends single requests, for protocol features that librdkafka lacks.
 
 use std::{
     collections::BTreeMap,
@@ -18,17 +18,17 @@ use kafka_protocol::{
 };
 use protocol::ErrorCode;
 
-/// For a connection, and for an answer: who takes longer is given up, and may carry the request out all the same.
+/// The timeout for connecting and for a response. A broker may still execute a request that has timed out.
 const PATIENCE: Duration = Duration::from_secs(5);
 const LARGEST_ANSWER: usize = 64 << 20;
 const TRANSACTIONS: i8 = 1;
 
-/// A string as the codec crate takes it.
+/// Converts a string to the codec crate's type.
 pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// The brokers of a cluster, each with a connection of its own.
+/// A cluster's brokers, with one connection to each.
 #[derive(Debug)]
 pub(crate) struct Brokers {
     bootstrap: Vec<SocketAddr>,
@@ -46,7 +46,7 @@ impl Brokers {
         })
     }
 
-    /// Has a broker answer. An error says nothing about whether it has carried the request out.
+    /// Sends a request to a broker. After an error, it is unknown whether the broker executed it.
     pub(crate) fn call<R: Request>(
         &mut self,
         broker: BrokerId,
@@ -64,7 +64,7 @@ impl Brokers {
         version: i16,
         request: &R,
     ) -> anyhow::Result<R::Response> {
-        // A connection that has failed is not used again: a late answer would pass for the next one's.
+        // A failed connection is not reused, because a late response would be mistaken for the next one.
         let mut connection = match self.connections.remove(&address) {
             Some(connection) => connection,
             None => Connection::open(address)?,
@@ -74,7 +74,7 @@ impl Brokers {
         Ok(answer)
     }
 
-    /// Has the first broker answer that does.
+    /// Tries the bootstrap servers in order until one responds.
     fn call_any<R: Request>(&mut self, version: i16, request: &R) -> anyhow::Result<R::Response> {
         let mut last = None;
         for address in self.bootstrap.clone() {
@@ -102,7 +102,7 @@ impl Brokers {
             .collect())
     }
 
-    /// Who coordinates a transactional id.
+    /// Finds the coordinator of a transactional id.
     pub(crate) fn coordinator(&mut self, transactional_id: &str) -> anyhow::Result<BrokerId> {
         let request = FindCoordinatorRequest::default()
             .with_key_type(TRANSACTIONS)
@@ -118,7 +118,7 @@ impl Brokers {
     }
 }
 
-/// What an answer's code says; `None` where all is well.
+/// The error for a response's code, or `None` for success.
 pub(crate) fn error(code: i16) -> Option<ErrorCode> {
     let error = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
     (!error.is_none()).then_some(error)
@@ -156,7 +156,7 @@ impl Connection {
     }
 }
 
-/// A request as it goes to the wire, length included.
+/// Encodes a request with its length prefix.
 fn frame<R: Request>(version: i16, correlation_id: i32, request: &R) -> anyhow::Result<Bytes> {
     let mut bytes = BytesMut::new();
     bytes.put_i32(0);

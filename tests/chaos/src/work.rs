@@ -1,4 +1,5 @@
-//! What producers send: unique values, each for itself, or writes of keys, of which the last counts.
+//! The producers' workloads: unique values, which must all survive, or keyed writes, of which the last per key must
+//! survive.
 
 use std::ops::Range;
 
@@ -7,7 +8,7 @@ use rdkafka::message::OwnedHeaders;
 
 use crate::{payload, random::Random};
 
-/// What a record is in the history.
+/// A sent record as the history identifies it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Sent {
     /// A value.
@@ -28,7 +29,7 @@ impl Sent {
         }
     }
 
-    /// It is about to be sent.
+    /// The event for the start of the send.
     pub(crate) const fn invoked(self) -> Event {
         match self {
             Self::Value { partition, value } => Event::Invoked { partition, value },
@@ -46,7 +47,7 @@ impl Sent {
         }
     }
 
-    /// Its sending ended so.
+    /// The event for the outcome of the send.
     pub(crate) const fn answered(self, outcome: Outcome) -> Event {
         match self {
             Self::Value { partition, value } => Event::Answered {
@@ -88,7 +89,7 @@ impl Write {
         }
     }
 
-    /// A tombstone where there is no padding.
+    /// A keyed write. It is a tombstone if `padding` is `None`.
     pub(crate) fn of_key(partition: Partition, key: Key, version: Version, padding: Option<usize>) -> Self {
         Self {
             sent: Sent::Key {
@@ -104,20 +105,20 @@ impl Write {
     }
 }
 
-/// A producer's work over all of its lives.
+/// A producer's workload, which continues across its restarts.
 pub(crate) trait Work {
-    /// The next record, of the process that sends now.
+    /// The next record for the current process to send.
     fn next(&mut self, process: Process, random: &mut Random) -> Write;
 }
 
-/// Bytes of padding at most: batches of many sizes.
+/// The limit on random padding bytes, which vary the batch sizes.
 const PADDING: u64 = 400;
 
-/// Unique values, to any of so many partitions.
+/// A workload of unique values sent to random partitions.
 #[derive(Debug)]
 pub(crate) struct Values {
     partitions: i32,
-    /// Who sent last, and how many so far.
+    /// The last process that sent, and how many values it has sent.
     last: Option<(Process, u32)>,
 }
 
@@ -146,25 +147,25 @@ impl Work for Values {
     }
 }
 
-/// Keys that nobody else writes, again and again. Every other write is one of a few keys, which compaction
-/// has much to take of; the others come seldom, so that their last writes lie deep in the log and must
-/// survive many a cleaning.
+/// A workload that repeatedly writes its own range of keys. Half of the writes go to a few hot keys, which gives
+/// compaction much to remove. The other keys are written rarely, so their last values lie deep in the log and must
+/// survive many cleanings.
 #[derive(Debug)]
 pub(crate) struct Keys {
     partitions: i32,
-    /// Of the first key. The next one's comes behind it.
+    /// The first key of the range.
     first: Key,
     /// The last version of each key.
     versions: Vec<Version>,
 }
 
-/// Keys that are written often.
+/// The number of hot keys.
 const HOT: u64 = 16;
-/// One write in so many deletes its key.
+/// One in this many writes is a tombstone.
 const TOMBSTONES: u64 = 8;
 
 impl Keys {
-    /// `keys` must not be fewer than the few that are written often.
+    /// `keys` must contain at least the number of hot keys.
     pub(crate) fn new(partitions: i32, keys: Range<Key>) -> Self {
         Self {
             partitions,
@@ -174,7 +175,7 @@ impl Keys {
     }
 }
 
-/// Where a key's writes go.
+/// The partition of a key.
 pub(crate) const fn partition_of(key: Key, partitions: i32) -> Partition {
     (key % partitions.unsigned_abs()) as Partition
 }

@@ -1,5 +1,5 @@
-//! A node's clock, which can be set without touching the machine's: libfaketime, loaded into the process, reads
-//! how far it is to be off from a file.
+//! Sets a node's clock without changing the machine's. libfaketime is preloaded into the process and reads the offset
+//! from a file.
 
 use std::{
     fs,
@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::Context;
 
-/// The clock of one node, over all of its processes.
+/// The clock of one node. It persists across restarts.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
     library: PathBuf,
@@ -17,7 +17,7 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// Right, and kept in `file`.
+    /// Creates a correct clock whose offset is stored in `file`.
     pub(crate) fn new(file: PathBuf) -> anyhow::Result<Self> {
         let clock = Self {
             library: library()?,
@@ -27,17 +27,17 @@ impl Clock {
         Ok(clock)
     }
 
-    /// Puts it so many hours ahead of the right time, or behind. The process notices within a second.
+    /// Sets the clock this many hours ahead, or behind if negative. The process notices within a second.
     pub(crate) fn set(&self, ahead_hours: i64) -> anyhow::Result<()> {
-        // Renamed: the process may be reading it.
+        // Writes and renames, because the process may be reading the file.
         let new = self.file.with_extension("new");
         fs::write(&new, format!("{:+}\n", ahead_hours * 3600))
             .and_then(|()| fs::rename(&new, &self.file))
             .with_context(|| format!("cannot write {}", self.file.display()))
     }
 
-    /// Has a process go by this clock. Only the time of day is wrong: what measures how much time passes is right
-    /// on a real machine too.
+    /// Makes a process use this clock. Only the wall clock is faked, because the monotonic clock stays correct on a
+    /// real machine too.
     pub(crate) fn give_to(&self, command: &mut Command) {
         command
             .env("LD_PRELOAD", &self.library)
@@ -46,16 +46,16 @@ impl Clock {
             .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
     }
 
-    /// Removes what the library keeps for a process that was killed: a later one may get its pid.
+    /// Removes the library's shared memory files of a killed process, because a later process may get the same pid.
     pub(crate) fn clean_up_after(pid: u32) {
         for name in [format!("faketime_shm_{pid}"), format!("sem.faketime_sem_{pid}")] {
-            // A process that ended in order has removed it itself.
+            // A process that exited cleanly has already removed the file.
             let _ = fs::remove_file(Path::new("/dev/shm").join(name));
         }
     }
 }
 
-/// Where Debian's package has it, on any architecture.
+/// Finds libfaketime where Debian's package installs it, on any architecture.
 fn library() -> anyhow::Result<PathBuf> {
     let folders = fs::read_dir("/usr/lib").context("cannot read /usr/lib")?;
     folders

@@ -1,5 +1,5 @@
-//! Connections between nodes that can be silent in one direction: each goes through a port of the harness, which
-//! hands on what it reads, or for a while does not.
+//! A TCP proxy between nodes that can block traffic in one direction. Each connection goes through a port of the
+//! harness, which forwards the data or holds it back for a while.
 
 use std::{
     collections::BTreeSet,
@@ -15,17 +15,17 @@ use std::{
 
 use anyhow::Context;
 
-/// Who sends, and who does not hear it, by their `node.id`.
+/// A direction of traffic: the `node.id` of the sender and of the receiver.
 type Way = (u32, u32);
 
-/// A node, and the process that it is now; 0 while there is none.
+/// A node and its current pid, which is 0 while it is down.
 #[derive(Clone, Debug)]
 pub(crate) struct Party {
     pub(crate) id: u32,
     pub(crate) process: Arc<AtomicU32>,
 }
 
-/// Ports through which nodes reach each other. Its threads end with the program.
+/// The proxy through which nodes reach each other. Its threads run until the program exits.
 #[derive(Debug)]
 pub(crate) struct Forwarder {
     silence: Arc<Silence>,
@@ -38,7 +38,7 @@ struct Silence {
 }
 
 impl Silence {
-    /// Returns once what goes this way may go on.
+    /// Blocks while this direction is silenced.
     fn wait_for(&self, way: Way) {
         let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
         let open = self.changed.wait_while(ways, |silent| silent.contains(&way));
@@ -47,7 +47,7 @@ impl Silence {
 }
 
 impl Forwarder {
-    /// Whoever connects to a port of `routes` is connected to the node that is named with it, at its own port.
+    /// Starts the proxy. Each route is the port to listen on, the target's `node.id`, and the target's own port.
     pub(crate) fn start(parties: &[Party], routes: &[(u16, u32, u16)]) -> anyhow::Result<Self> {
         let silence = Arc::new(Silence::default());
         let parties: Arc<[Party]> = parties.into();
@@ -58,7 +58,7 @@ impl Forwarder {
             thread::spawn(move || {
                 for caller in listener.incoming().filter_map(Result::ok) {
                     let (silence, parties) = (Arc::clone(&silence), Arc::clone(&parties));
-                    // A connection that cannot be made is closed, as that of a node that is dead.
+                    // If the target is unreachable, the connection is closed, as if the node were down.
                     thread::spawn(move || connect(caller, (id, target), &parties, &silence));
                 }
             });
@@ -66,12 +66,12 @@ impl Forwarder {
         Ok(Self { silence })
     }
 
-    /// From now on nothing that `from` sends reaches `to`, new connections included.
+    /// Holds back everything that `from` sends to `to`, including on new connections.
     pub(crate) fn silence(&self, from: u32, to: u32) {
         self.change(|ways| ways.insert((from, to)));
     }
 
-    /// What was held back arrives, and all that comes after it.
+    /// Delivers the data that was held back, and resumes forwarding.
     pub(crate) fn open(&self, from: u32, to: u32) {
         self.change(|ways| ways.remove(&(from, to)));
     }
@@ -82,14 +82,14 @@ impl Forwarder {
     }
 }
 
-/// Joins a caller with the node that it wants, until one of them is done.
+/// Proxies a connection to its target node until one side closes it.
 fn connect(
     caller: TcpStream,
     (id, port): (u32, u16),
     parties: &[Party],
     silence: &Arc<Silence>,
 ) -> std::io::Result<()> {
-    // Who is no node is never silent: 0 is no node's id here.
+    // A caller that is not a node gets id 0, which is never silenced.
     let calling = caller_of(caller.peer_addr()?, parties).unwrap_or(0);
     let called = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     caller.set_nodelay(true)?;
@@ -101,7 +101,7 @@ fn connect(
     Ok(())
 }
 
-/// Copies until there is no more; an end is handed on like anything else.
+/// Copies data in one direction until the end of the stream. The end is held back like any data.
 fn hand_on(mut from: TcpStream, mut to: TcpStream, way: Way, silence: &Silence) {
     let mut buffer = vec![0; 64 * 1024];
     loop {
@@ -113,7 +113,7 @@ fn hand_on(mut from: TcpStream, mut to: TcpStream, way: Way, silence: &Silence) 
                 return;
             }
             Ok(size) if to.write_all(&buffer[..size]).is_ok() => {}
-            // One of the two is gone: neither way goes on.
+            // One side is gone, so close both directions.
             _ => {
                 let _ = from.shutdown(Shutdown::Both);
                 let _ = to.shutdown(Shutdown::Both);
@@ -123,7 +123,7 @@ fn hand_on(mut from: TcpStream, mut to: TcpStream, way: Way, silence: &Silence) 
     }
 }
 
-/// The node whose process has this end of a connection.
+/// The node whose process owns this end of a connection.
 fn caller_of(address: SocketAddr, parties: &[Party]) -> Option<u32> {
     let socket = format!("socket:[{}]", inode_of(address.port())?);
     let has_it = |party: &&Party| {
@@ -139,7 +139,7 @@ fn caller_of(address: SocketAddr, parties: &[Party]) -> Option<u32> {
     parties.iter().find(has_it).map(|party| party.id)
 }
 
-/// Of the connected socket on this machine that has this port of its own.
+/// The inode of the socket on this machine with this local port.
 fn inode_of(port: u16) -> Option<String> {
     let local = format!("0100007F:{port:04X}");
     let sockets = fs::read_to_string("/proc/net/tcp").ok()?;

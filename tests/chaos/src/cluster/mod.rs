@@ -22,7 +22,7 @@ use self::{forwarder::Forwarder, node::Blueprint, ports::Ports, properties::Prop
 
 pub(crate) use self::{node::Node, slow_disk::LateCalls};
 
-/// How long nodes may take to become ready, all of them, whatever was done to them before.
+/// The timeout for all nodes to become ready, after any fault.
 const READY: Duration = Duration::from_secs(180);
 const LOOK: Duration = Duration::from_millis(100);
 
@@ -30,7 +30,7 @@ const LOOK: Duration = Duration::from_millis(100);
 const FIRST_CONTROLLER: u32 = 101;
 const VOTERS: &str = "controller.quorum.voters";
 
-/// What fixes a cluster.
+/// The parameters of a cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterConfig {
     /// The program under test.
@@ -39,17 +39,17 @@ pub(crate) struct ClusterConfig {
     pub(crate) dir: PathBuf,
     pub(crate) brokers: u32,
     pub(crate) controllers: u32,
-    /// Of each partition of new topics.
+    /// The replication factor of new topics.
     pub(crate) replicas: u32,
-    /// Log directories of each broker.
+    /// The number of log directories per broker.
     pub(crate) disks: usize,
-    /// Whether clocks can be set, and connections made silent.
+    /// Whether clocks can be set and connections can be silenced.
     pub(crate) hinderable: bool,
-    /// Keys and values for every node.
+    /// Configuration for every node.
     pub(crate) settings: Vec<(&'static str, String)>,
 }
 
-/// Its nodes end with it.
+/// A running cluster. Dropping it kills its nodes.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     binary: PathBuf,
@@ -57,11 +57,11 @@ pub(crate) struct Cluster {
     replicas: u32,
     brokers: Vec<Node>,
     controllers: Vec<Node>,
-    /// Every controller's `node.id` and port, as all nodes know them.
+    /// Every controller's `node.id` and port.
     voters: Vec<(u32, u16)>,
-    /// Where controllers were before they moved, or will be.
+    /// The alternate ports that the controllers move to and from.
     other_ports: Vec<u16>,
-    /// Where nobody listens.
+    /// A port on which nothing listens.
     free_port: u16,
     bootstrap: String,
     forwarder: Option<Forwarder>,
@@ -69,14 +69,14 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Formats the controllers, starts everybody and waits until all are ready.
+    /// Formats the controllers, starts all nodes and waits until they are ready.
     pub(crate) fn start(config: &ClusterConfig) -> anyhow::Result<Self> {
         let mut ports = Ports::reserve()?;
         let clients = ports.take(config.brokers);
         let internals = ports.take(config.brokers);
         let quorum = ports.take(config.controllers);
         let voters: Vec<_> = (FIRST_CONTROLLER..).zip(quorum).collect();
-        // Where brokers look for each other and for the controllers.
+        // The ports through which brokers reach each other and the controllers.
         let (seen_internals, seen_voters) = if config.hinderable {
             let quorum = ports.take(config.controllers);
             (
@@ -169,7 +169,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Has every controller listen on another port, and tells it to everybody. Nobody may run.
+    /// Moves every controller to another port, and updates every node's configuration. All nodes must be stopped.
     pub(crate) fn move_controllers(&mut self) -> anyhow::Result<()> {
         for ((_, port), other) in self.voters.iter_mut().zip(&mut self.other_ports) {
             std::mem::swap(port, other);
@@ -191,7 +191,7 @@ impl Cluster {
         self.format_with(controller, &[])
     }
 
-    /// The same for one that is to be added to the quorum.
+    /// Formats a controller that will join the existing quorum.
     pub(crate) fn format_newcomer(&self, controller: &Node) -> anyhow::Result<()> {
         self.format_with(controller, &["--no-initial-controllers"])
     }
@@ -203,7 +203,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The program under test, as an operator uses it.
+    /// The binary under test, as an admin client for this cluster.
     pub(crate) fn tool(&self) -> Tool {
         Tool {
             binary: self.binary.clone(),
@@ -211,15 +211,14 @@ impl Cluster {
         }
     }
 
-    /// Runs a command that creates something, again until it succeeds: a broker that the machine gave no
-    /// time for a session's length counts as dead until it has some again, and in an election of controllers
-    /// nobody says what became of a request.
+    /// Retries a command that creates a topic until it succeeds. On a busy machine a broker may be fenced for a while,
+    /// and during a controller election the outcome of a request is unknown.
     fn ottla_in_time(&self, arguments: &[&str]) -> anyhow::Result<()> {
         let deadline = Instant::now() + READY;
         loop {
             match ottla(&self.binary, arguments) {
                 Ok(_) => return Ok(()),
-                // Names are used once: it was an earlier try.
+                // Names are unique, so an earlier attempt succeeded.
                 Err(error) if error.to_string().contains("TOPIC_ALREADY_EXISTS") => return Ok(()),
                 Err(error) if Instant::now() > deadline => return Err(error),
                 Err(_) => std::thread::sleep(LOOK),
@@ -227,7 +226,7 @@ impl Cluster {
         }
     }
 
-    /// A topic whose name begins with `name`. `configs` are keys and values.
+    /// Creates a topic whose name begins with `name`, and returns the full name. `configs` are keys and values.
     pub(crate) fn create_topic(
         &self,
         name: &str,
@@ -275,12 +274,12 @@ impl Cluster {
         &self.voters
     }
 
-    /// A port where nobody listens.
+    /// A port on which nothing listens.
     pub(crate) const fn free_port(&self) -> u16 {
         self.free_port
     }
 
-    /// What connections go through, where they can be made silent.
+    /// The proxy between the nodes. Fails unless the cluster is `hinderable`.
     pub(crate) fn forwarder(&self) -> anyhow::Result<&Forwarder> {
         let forwarder = self.forwarder.as_ref();
         forwarder.context("nodes of this cluster are connected directly")
@@ -300,13 +299,13 @@ impl Cluster {
         self.controllers.iter_mut().chain(&mut self.brokers)
     }
 
-    /// System calls of all nodes that were late.
+    /// The number of delayed system calls on all nodes.
     pub(crate) fn late_calls(&self) -> usize {
         let nodes = self.controllers.iter().chain(&self.brokers);
         nodes.map(|node| node.late_calls).sum()
     }
 
-    /// Wakes who is paused and starts who does not run.
+    /// Resumes paused nodes and starts stopped ones.
     pub(crate) fn start_all(&mut self) -> anyhow::Result<()> {
         for node in self.nodes() {
             if node.is_paused() {
@@ -317,7 +316,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends all controllers in order and starts them anew, with what they have on their disks.
+    /// Shuts down all controllers cleanly and restarts them from their disks.
     pub(crate) fn restart_controllers(&mut self) -> anyhow::Result<()> {
         for controller in &mut self.controllers {
             controller.stop()?;
@@ -326,7 +325,7 @@ impl Cluster {
         self.wait_ready()
     }
 
-    /// Says which nodes ended although nobody told them to; they are started again by [`Self::start_all`].
+    /// Describes the nodes that exited unexpectedly. [`Self::start_all`] restarts them.
     pub(crate) fn fallen(&mut self) -> anyhow::Result<Vec<String>> {
         let mut fallen = Vec::new();
         for node in self.nodes() {
@@ -341,7 +340,7 @@ impl Cluster {
         Ok(fallen)
     }
 
-    /// Waits until every node that runs is ready.
+    /// Waits until every running node is ready.
     pub(crate) fn wait_ready(&mut self) -> anyhow::Result<()> {
         let deadline = Instant::now() + READY;
         for node in self.nodes() {
@@ -363,7 +362,7 @@ impl Cluster {
     }
 }
 
-/// Runs a command of the binary to its end, and gives what it printed.
+/// Runs a command of the binary to completion, and returns its standard output.
 fn ottla(binary: &Path, arguments: &[&str]) -> anyhow::Result<String> {
     let output = Command::new(binary)
         .args(arguments)
@@ -378,7 +377,7 @@ fn ottla(binary: &Path, arguments: &[&str]) -> anyhow::Result<String> {
     String::from_utf8(output.stdout).context("ottla printed something that is no text")
 }
 
-/// As `controller.quorum.voters` has them.
+/// Formats voters for `controller.quorum.voters`.
 pub(crate) fn voters_text(voters: &[(u32, u16)]) -> String {
     let voters: Vec<_> = voters
         .iter()

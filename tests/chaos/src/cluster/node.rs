@@ -22,26 +22,26 @@ use super::{
     slow_disk::{LateCalls, SlowDisk},
 };
 
-/// How often something that cannot be waited for is looked at.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(50);
-/// An orderly end takes no longer, whatever the cluster is doing.
+/// The timeout for a clean shutdown, whatever the cluster is doing.
 const ORDERLY_END: Duration = Duration::from_secs(180);
 
-/// What a node's process says where it cannot start, before its reason.
+/// The prefix of the error message that a node prints when it cannot start.
 const REFUSAL: &str = "ottla: ";
 
-/// What a node is made of.
+/// The parameters of a node.
 #[derive(Debug)]
 pub(crate) struct Blueprint<'a> {
     pub(crate) binary: &'a Path,
-    /// Where its files are, beside those of the others.
+    /// The cluster's directory, which holds the files of all nodes.
     pub(crate) dir: &'a Path,
     /// Its `node.id`.
     pub(crate) id: u32,
     pub(crate) name: &'a str,
-    /// Where it answers whether it is ready.
+    /// The port for its readiness check.
     pub(crate) port: u16,
-    /// Without `log.dirs`.
+    /// Its configuration, without `log.dirs`.
     pub(crate) properties: Properties,
     pub(crate) disks: usize,
     /// Whether its clock can be set.
@@ -55,9 +55,9 @@ pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) address: SocketAddr,
     pub(crate) config: PathBuf,
-    /// Its log directories. There is nothing else in the folder that they are in.
+    /// Its log directories. Their parent folder contains nothing else.
     pub(crate) disks: Vec<PathBuf>,
-    /// All that its disks hold.
+    /// The folder that holds all of its data.
     pub(crate) folder: PathBuf,
     pub(crate) clock: Option<Clock>,
     properties: Properties,
@@ -67,15 +67,15 @@ pub(crate) struct Node {
     /// The child's pid, or 0.
     process: Arc<AtomicU32>,
     paused: bool,
-    /// Its machine is gone: nothing starts it.
+    /// The node is permanently lost, so `start` does nothing.
     is_lost: bool,
     slow_disk: Option<SlowDisk>,
-    /// System calls that were late so far.
+    /// The number of system calls delayed so far.
     pub(crate) late_calls: usize,
 }
 
 impl Node {
-    /// Writes the node's configuration; nothing runs yet.
+    /// Writes the node's configuration without starting it.
     pub(crate) fn new(blueprint: Blueprint<'_>) -> anyhow::Result<Self> {
         let Blueprint { dir, name, .. } = blueprint;
         let folder = dir.join(name);
@@ -110,28 +110,28 @@ impl Node {
         Ok(node)
     }
 
-    /// Writes its file as it should be.
+    /// Writes the correct configuration file.
     pub(crate) fn configure(&self) -> anyhow::Result<()> {
         self.properties.write(&self.config)
     }
 
-    /// Gives its file another value, for good.
+    /// Changes a value in the configuration file permanently.
     pub(crate) fn reconfigure(&mut self, key: &str, value: impl ToString) -> anyhow::Result<()> {
         self.properties = std::mem::take(&mut self.properties).with(key, value);
         self.configure()
     }
 
-    /// Writes its file with another value, until it is [configured](Self::configure) again.
+    /// Changes a value in the configuration file until the node is [configured](Self::configure) again.
     pub(crate) fn misconfigure(&self, key: &str, value: impl ToString) -> anyhow::Result<()> {
         self.properties.clone().with(key, value).write(&self.config)
     }
 
-    /// Writes its file with these disks alone.
+    /// Temporarily configures only these log directories.
     pub(crate) fn forget_disks_but(&self, disks: &[PathBuf]) -> anyhow::Result<()> {
         self.misconfigure("log.dirs", list(disks))
     }
 
-    /// The node as others know its connections.
+    /// The node's identity for the proxy.
     pub(crate) fn party(&self) -> Party {
         Party {
             id: self.id,
@@ -147,7 +147,7 @@ impl Node {
         self.paused
     }
 
-    /// Starts the process; it is not waited for.
+    /// Starts the process without waiting for it to be ready.
     pub(crate) fn start(&mut self) -> anyhow::Result<()> {
         if self.child.is_some() || self.is_lost {
             return Ok(());
@@ -172,7 +172,7 @@ impl Node {
         Ok(())
     }
 
-    /// `kill -9`, and the process is gone when this returns.
+    /// Kills the process with `kill -9` and waits until it is gone.
     pub(crate) fn kill(&mut self) -> anyhow::Result<()> {
         self.paused = false;
         let Some(mut child) = self.child.take() else {
@@ -181,7 +181,7 @@ impl Node {
         child
             .kill()
             .with_context(|| format!("cannot kill {}", self.name))?;
-        // It dies in the middle of the call that is late; but where strace holds it there, only with strace's leave.
+        // The process dies during a delayed call, but if strace holds it there, only once strace detaches.
         self.disk_is_well()?;
         child
             .wait()
@@ -190,7 +190,7 @@ impl Node {
         Ok(())
     }
 
-    /// From now on single calls of its process are late.
+    /// Starts delaying some of the process's system calls.
     pub(crate) fn slow_down(&mut self, calls: LateCalls) -> anyhow::Result<()> {
         let Some(child) = &self.child else {
             return Ok(());
@@ -205,7 +205,7 @@ impl Node {
         Ok(())
     }
 
-    /// Its calls return in time again.
+    /// Stops delaying system calls.
     pub(crate) fn disk_is_well(&mut self) -> anyhow::Result<()> {
         if let Some(slow) = self.slow_disk.take() {
             self.late_calls += slow.detach()?;
@@ -220,7 +220,7 @@ impl Node {
         }
     }
 
-    /// SIGTERM and its orderly end. A node that does not end, or not in order, is an error.
+    /// Sends SIGTERM and waits for a clean shutdown. Fails if the node does not exit, or exits with an error.
     pub(crate) fn stop(&mut self) -> anyhow::Result<()> {
         match self.ask_to_end()? {
             Some(status) if !status.success() => {
@@ -234,9 +234,9 @@ impl Node {
         }
     }
 
-    /// SIGTERM, and how the process ended; `None` where there was none. One that does not end is killed, and that is
-    /// an error. A process that was started a moment ago, on a busy machine, is first left to come so far that it
-    /// listens to signals: before that, as with any program, SIGTERM just ends it.
+    /// Sends SIGTERM and returns the exit status, or `None` if no process was running. A process that does not exit in
+    /// time is killed, which is an error. First waits until the process has installed its signal handler: on a busy
+    /// machine, SIGTERM would otherwise simply terminate a process that has just started.
     pub(crate) fn ask_to_end(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         let deadline = Instant::now() + ORDERLY_END;
         while self.child.as_ref().is_some_and(|child| !handles_sigterm(child)) && Instant::now() < deadline {
@@ -271,26 +271,26 @@ impl Node {
         self.signal(Signal::CONT)
     }
 
-    /// Removes all that the node has on its disk. It must not run.
+    /// Removes all of the node's data. The node must be stopped.
     pub(crate) fn wipe(&self) -> anyhow::Result<()> {
         assert!(self.child.is_none(), "{} runs on the data that goes", self.name);
         fs::remove_dir_all(&self.folder).with_context(|| format!("cannot remove {}", self.folder.display()))
     }
 
-    /// `kill -9`, and its disk is gone; it stays away until [`Node::replace`].
+    /// Kills the node and wipes its disks. It stays down until [`Node::replace`].
     pub(crate) fn lose(&mut self) -> anyhow::Result<()> {
         self.kill()?;
         self.is_lost = true;
         self.wipe()
     }
 
-    /// A blank one starts in the place of one that was lost.
+    /// Starts an empty replacement for a lost node.
     pub(crate) fn replace(&mut self) -> anyhow::Result<()> {
         self.is_lost = false;
         self.start()
     }
 
-    /// How the process ended, where it did so by itself.
+    /// The exit status, if the process has exited.
     pub(crate) fn ended(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         let Some(child) = &mut self.child else {
             return Ok(None);
@@ -303,8 +303,8 @@ impl Node {
         Ok(status)
     }
 
-    /// The reason that its process gave where it refused to start or to go on. Only exit code 1 and a sentence are a
-    /// refusal; another end is an error.
+    /// The reason that the process printed when it refused to start or continue. Any exit other than code 1 with a
+    /// message is an error.
     pub(crate) fn refusal(&self, status: ExitStatus) -> anyhow::Result<String> {
         let words = self.last_words();
         let reason = words.lines().rev().find_map(|line| line.strip_prefix(REFUSAL));
@@ -314,7 +314,7 @@ impl Node {
         }
     }
 
-    /// Whether the node says that it is ready.
+    /// Whether the node reports that it is ready.
     pub(crate) fn is_ready(&self) -> bool {
         Command::new(&self.binary)
             .args(["healthcheck", "--timeout", "1000", "--address"])
@@ -326,7 +326,7 @@ impl Node {
             .is_ok_and(|status| status.success())
     }
 
-    /// The last lines of its log, for a person who asks what went wrong; of a panic its message, not its calls.
+    /// The last lines of its log, for error reports. Includes a panic's message but not its backtrace.
     pub(crate) fn last_words(&self) -> String {
         let bytes = fs::read(&self.log).unwrap_or_default();
         let text = String::from_utf8_lossy(&bytes);
@@ -334,7 +334,7 @@ impl Node {
         lines[lines.len().saturating_sub(10)..].join("\n")
     }
 
-    /// Only ever sent to a child that was not waited for yet: its pid cannot be anybody else's.
+    /// Signals only a child that has not been reaped, so its pid cannot belong to another process.
     fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let Some(child) = &self.child else {
             return Ok(());
@@ -352,7 +352,7 @@ impl Drop for Node {
     }
 }
 
-/// As a properties file has them.
+/// Formats paths as a list for a properties file.
 fn list(disks: &[PathBuf]) -> String {
     let disks: Vec<_> = disks.iter().map(|disk| disk.display().to_string()).collect();
     disks.join(",")
@@ -366,13 +366,13 @@ fn open_log(path: &Path) -> anyhow::Result<File> {
         .with_context(|| format!("cannot open {}", path.display()))
 }
 
-/// Whether the process has a handler for SIGTERM (bit 14 of the mask in `/proc`); also where it has ended.
+/// Whether the process has a handler for SIGTERM (bit 14 of the mask in `/proc`). Also true if it has exited.
 fn handles_sigterm(child: &Child) -> bool {
     let Ok(status) = fs::read_to_string(format!("/proc/{}/status", child.id())) else {
         return true;
     };
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
-    // A process that has ended has no such line, or an empty mask and no memory.
+    // A process that has exited has no such line, or an empty mask and no memory.
     let ended = !status.contains("VmSize:");
     ended
         || caught

@@ -1,5 +1,5 @@
-//! Ports that a node can have back after it was dead: none that the kernel hands to outgoing connections, and
-//! none that another run takes meanwhile.
+//! Reserves ports that a node can bind again after a restart. The kernel does not assign them to outgoing connections,
+//! and other runs do not take them.
 
 use std::{
     net::{Ipv4Addr, TcpListener},
@@ -8,23 +8,23 @@ use std::{
 
 use anyhow::bail;
 
-/// Below the range that Linux hands out by itself (32768 and up), above what services like to use.
+/// The range lies below Linux's ephemeral ports (32768 and up), and above the ports that services commonly use.
 const FIRST: u16 = 20_000;
 const LAST: u16 = 32_000;
-/// Ports of a run.
+/// The number of ports per run.
 const BLOCK: u16 = 32;
 
-/// Consecutive ports that are a run's own while this exists.
+/// A block of consecutive ports, reserved for one run until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Ports {
-    /// On the block's first port, which no node gets. It tells other runs that the block is taken also while its
-    /// nodes are dead.
+    /// Holds the block's first port, which no node uses. It shows other runs that the block is taken even while its
+    /// nodes are down.
     _sign: TcpListener,
     left: Range<u16>,
 }
 
 impl Ports {
-    /// Where to look first differs from run to run.
+    /// Reserves a free block. The search starts at a different block in each run.
     pub(crate) fn reserve() -> anyhow::Result<Self> {
         let blocks = (LAST - FIRST) / BLOCK;
         let begin = (std::process::id() % u32::from(blocks)) as u16;
@@ -43,7 +43,7 @@ impl Ports {
         bail!("no {BLOCK} consecutive free ports between {FIRST} and {LAST}");
     }
 
-    /// `count` ports that were not given out before.
+    /// Takes `count` unused ports from the block.
     pub(crate) fn take(&mut self, count: u32) -> Vec<u16> {
         let ports: Vec<_> = self.left.by_ref().take(count as usize).collect();
         assert_eq!(ports.len(), count as usize, "a block has ports for every node");

@@ -9,7 +9,7 @@ use anyhow::Context;
 pub(crate) struct Properties(BTreeMap<String, String>);
 
 impl Properties {
-    /// With this value, whatever it was.
+    /// Sets a value, replacing any previous one.
     pub(crate) fn with(mut self, key: &str, value: impl ToString) -> Self {
         self.0.insert(key.to_owned(), value.to_string());
         self

@@ -1,4 +1,4 @@
-//! Single system calls that return late: strace, attached to a process for a while.
+//! Simulates a slow disk by attaching strace to a process and delaying individual system calls.
 
 use std::{
     fs,
@@ -10,28 +10,28 @@ use std::{
 use anyhow::Context;
 use rustix::process::{Pid, Signal, kill_process};
 
-/// It has all threads within this; on a busy machine, later is too late for this fault.
+/// The timeout for strace to attach to all threads. If a busy machine takes longer, it is too late for this fault.
 const TAKES_HOLD: Duration = Duration::from_secs(5);
-/// It lets go of all threads and ends within this, or is killed.
+/// The timeout for strace to detach and exit, after which it is killed.
 const LETS_GO: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Which calls are late, and by how much.
+/// Which system calls are delayed, and by how much.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LateCalls {
-    /// Names of system calls, with commas between them.
+    /// Comma-separated names of system calls.
     pub(crate) names: &'static str,
     pub(crate) by: Duration,
-    /// The first that is late, and how many come from one to the next.
+    /// The number of the first delayed call. After it, every `step`th call is delayed.
     pub(crate) first: u64,
     pub(crate) step: u64,
 }
 
-/// A process with late calls.
+/// An strace process that delays another process's calls.
 #[derive(Debug)]
 pub(crate) struct SlowDisk {
     strace: Child,
-    /// A line for each call.
+    /// strace's output, with one line per call.
     log: PathBuf,
 }
 
@@ -58,7 +58,7 @@ impl SlowDisk {
             .stderr(Stdio::null())
             .spawn()
             .context("cannot start strace (Debian: apt-get install strace)")?;
-        // Ended before that, it leaves a child behind with which it tries out what the kernel can do.
+        // If strace is stopped before it has attached, it leaks the child process with which it tests kernel features.
         let deadline = Instant::now() + TAKES_HOLD;
         while !is_traced(pid) && strace.try_wait()?.is_none() && Instant::now() < deadline {
             std::thread::sleep(LOOK);
@@ -66,16 +66,16 @@ impl SlowDisk {
         Ok(Self { strace, log })
     }
 
-    /// Lets the process go on as it was; a call that is late right now returns. Gives how many were, as far as strace
-    /// has told.
+    /// Detaches, which also releases a call that is being delayed. Returns the number of delayed calls that strace has
+    /// logged.
     pub(crate) fn detach(mut self) -> anyhow::Result<usize> {
         let deadline = Instant::now() + LETS_GO;
-        // Where the process has died, strace has ended by itself.
+        // If the process has died, strace has already exited.
         if self.strace.try_wait()?.is_none() {
             kill_process(Pid::from_child(&self.strace), Signal::TERM).context("cannot end strace")?;
         }
         while self.strace.try_wait()?.is_none() {
-            // Beside a process that died meanwhile it has been seen to stay. The kernel lets go when strace is gone.
+            // strace has been seen to hang if the process died meanwhile. Killing it makes the kernel detach.
             if Instant::now() > deadline {
                 self.strace.kill().context("cannot kill strace")?;
                 self.strace.wait().context("cannot wait for strace")?;
@@ -90,7 +90,7 @@ impl SlowDisk {
     }
 }
 
-/// Whether somebody traces every thread of the process; true also where it has none any more.
+/// Whether every thread of the process is traced. Also true if the process is gone.
 fn is_traced(pid: u32) -> bool {
     let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else {
         return true;
@@ -102,7 +102,7 @@ fn is_traced(pid: u32) -> bool {
 }
 
 impl Drop for SlowDisk {
-    /// Nothing where it was detached.
+    /// Kills strace, unless it has already detached.
     fn drop(&mut self) {
         let _ = self.strace.kill();
         let _ = self.strace.wait();

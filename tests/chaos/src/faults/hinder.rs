@@ -1,4 +1,5 @@
-//! Slow and full disks, silent connections, wrong clocks: everybody lives, and perhaps somebody is killed just then.
+//! Faults that leave the nodes running: slow and full disks, silenced connections and wrong clocks. A node may also be
+//! killed during one.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -10,21 +11,21 @@ use crate::{
     schedule::{DiskCall, Hindrance, Kill, Victim},
 };
 
-/// A reserve that no disk has: brokers take theirs for full.
+/// The key for the disk reserve. Setting it higher than any disk's size makes a broker treat its disk as full.
 const RESERVE: &str = "ottla.disk.reserve.bytes";
 const EXABYTE: u64 = 1 << 60;
 
-/// What has to be undone.
+/// An active hindrance that has to be undone.
 #[derive(Debug)]
 enum Hindered {
     Disk(Victim),
-    /// By `node.id`.
+    /// A silenced direction, by `node.id`.
     Silence {
         from: u32,
         to: u32,
     },
     Clock(Victim),
-    /// By `node.id`.
+    /// The `node.id` of a broker with a full disk.
     FullDisk(String),
 }
 
@@ -41,7 +42,7 @@ impl Injector<'_> {
             .iter()
             .try_for_each(|hindrance| self.begin(cluster, hindrance, &mut hindered))
             .and_then(|()| self.kill_meanwhile(cluster, for_ms, killed));
-        // Whatever happened: nothing stays hindered.
+        // Undoes every hindrance, even after an error.
         let undone = hindered
             .into_iter()
             .map(|hindered| undo(cluster, &hindered))
@@ -143,7 +144,7 @@ fn ids(cluster: &mut Cluster, victims: BTreeSet<Victim>) -> Vec<u32> {
         .collect()
 }
 
-/// The system calls that a kind stands for.
+/// The system calls of each kind of disk operation.
 const fn names(call: DiskCall) -> &'static str {
     match call {
         DiskCall::Sync => "fdatasync,fsync",

@@ -1,4 +1,4 @@
-//! Does to the cluster what the schedule says.
+//! Injects the schedule's faults into the cluster.
 
 mod hinder;
 mod operations;
@@ -18,12 +18,12 @@ use crate::{
     watch,
 };
 
-/// Before a copy is taken for good, the others must be whole.
+/// The timeout for all replicas to be in sync before a fault destroys one of them.
 const WHOLE: Duration = Duration::from_secs(180);
-/// What the active controller says of itself on its page of metrics.
+/// The line in a controller's metrics that shows that it is active.
 const ACTIVE: &str = "ottla_controller_active_count 1";
 
-/// Strikes, and undoes what is to be undone.
+/// Injects faults and undoes the temporary ones.
 pub(crate) struct Injector<'a> {
     view: &'a TopicView,
     replicas: u32,
@@ -33,17 +33,17 @@ pub(crate) struct Injector<'a> {
     done: Done,
 }
 
-/// What was done to the cluster, apart from the schedule.
+/// Statistics of the injected faults that the schedule does not determine.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Done {
-    /// Starts that a node refused.
+    /// The number of times that a node refused to start.
     pub(crate) refused_starts: usize,
-    /// How far the oldest disk was behind when it came back.
+    /// The age of the most outdated disk that came back.
     pub(crate) oldest_disk: Duration,
 }
 
 impl<'a> Injector<'a> {
-    /// Against a cluster with so many replicas of each partition.
+    /// Creates an injector for a cluster with this many replicas per partition.
     pub(crate) fn new(view: &'a TopicView, replicas: u32, recorder: &'a Recorder) -> Self {
         Self {
             view,
@@ -58,7 +58,7 @@ impl<'a> Injector<'a> {
         self.done
     }
 
-    /// An error is the cluster's misbehaviour, told as it is.
+    /// Injects one fault. An error describes misbehaviour of the cluster.
     pub(crate) fn inject(&mut self, cluster: &mut Cluster, fault: &Fault) -> anyhow::Result<()> {
         if fault.takes_a_copy() {
             self.view.wait_in_sync(self.replicas, WHOLE)?;
@@ -99,7 +99,7 @@ impl<'a> Injector<'a> {
             }
             Fault::RollingRestart { victims } => {
                 for &victim in victims {
-                    // One after the other: the next goes when the last is back.
+                    // One at a time: the next node stops once the previous one is ready.
                     node(cluster, victim).stop()?;
                     node(cluster, victim).start()?;
                     cluster.wait_ready()?;
@@ -114,7 +114,7 @@ impl<'a> Injector<'a> {
             Fault::Restore { broker, end } => self.restore(cluster, *broker, *end)?,
             Fault::WipeDisk { broker, disk, end } => operator::wipe_disk(cluster, *broker, *disk, *end)?,
             Fault::MoveControllers { end: how } => {
-                // Brokers first: in order, they have their leaderships taken over.
+                // Brokers first, so that a clean shutdown can still move their leaderships.
                 for victim in everybody(cluster) {
                     end(node(cluster, victim), *how)?;
                 }
@@ -136,7 +136,7 @@ impl<'a> Injector<'a> {
         Ok(())
     }
 
-    /// Returns when the victim is back.
+    /// Kills the victim after the delay, and returns once it is restarted.
     fn kill(&self, cluster: &mut Cluster, kill: Kill) -> anyhow::Result<()> {
         wait(kill.after_ms);
         let victims = self.resolve(cluster, [&kill.victim]);
@@ -177,7 +177,7 @@ impl<'a> Injector<'a> {
         Ok(())
     }
 
-    /// Says which nodes are meant. A partition without a leader has nobody to strike.
+    /// Resolves roles such as leader to actual nodes. A role that no node has is skipped.
     fn resolve<'v>(
         &self,
         cluster: &Cluster,
@@ -209,7 +209,7 @@ fn everybody(cluster: &Cluster) -> Vec<Victim> {
     brokers.chain(controllers).collect()
 }
 
-/// `None` in an election.
+/// The active controller, or `None` during an election.
 fn active_controller(cluster: &Cluster) -> Option<Victim> {
     let is_active = |controller: &Node| {
         let page = watch::metrics(controller.address);
@@ -234,7 +234,7 @@ fn end(node: &mut Node, end: End) -> anyhow::Result<()> {
     }
 }
 
-/// The schedule's own time, not a wait for something.
+/// Sleeps for a delay that is part of the schedule. It does not wait for any condition.
 fn wait(ms: u64) {
     std::thread::sleep(Duration::from_millis(ms));
 }

@@ -1,4 +1,4 @@
-//! Changes of who holds what, with a fault in their middle. Each must come to its end all the same.
+//! Operations that move replicas or replace nodes, with a fault in the middle. Each must still complete.
 
 use std::time::{Duration, Instant};
 
@@ -11,9 +11,9 @@ use crate::{
 };
 
 const COPY_RATE: &str = "ottla.replica.recovery.max.bytes.per.second";
-/// Less than producers write: copies are under way for as long as it holds.
+/// A copy rate below the produce rate, so that replica moves stay in progress while it is set.
 const CRAWL: u64 = 20_000;
-/// After the fault, a broker has handed over everything within this.
+/// The timeout for all replicas to move off a broker after the fault.
 const EMPTIED: Duration = Duration::from_secs(120);
 
 impl Injector<'_> {
@@ -46,7 +46,7 @@ impl Injector<'_> {
             Operation::LoseBroker(_) => {
                 let broker = broker()?;
                 cluster.broker(broker).lose()?;
-                // Nobody asks for this: the cluster heals by itself.
+                // No command is needed, because the balancer rebuilds the replicas.
                 let healed = strike(cluster).and_then(|()| view.wait_emptied(broker, EMPTIED));
                 let forgotten =
                     healed.and_then(|()| tool.insist(&["brokers", "decommission", &broker.to_string()]));
@@ -89,7 +89,7 @@ impl Injector<'_> {
         }
     }
 
-    /// The first one, where a partition has no leader.
+    /// Resolves a victim to a broker. Falls back to broker 1 if the partition has no leader.
     fn broker(&self, cluster: &mut Cluster, victim: Victim) -> u32 {
         let found = self.resolve(cluster, [&victim]).pop_first();
         found.map_or(1, |victim| node(cluster, victim).id)

@@ -1,4 +1,4 @@
-//! What people do to a cluster's files, and how they put them right.
+//! Operators' actions and mistakes on a cluster's files, and how they are corrected.
 
 use std::{
     fs,
@@ -15,12 +15,12 @@ use crate::{
     schedule::{End, Mistake, VotersEdit},
 };
 
-/// A node that cannot start says so within this.
+/// The timeout for a node that cannot start to exit with an error.
 const REFUSED: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(20);
 
 impl Injector<'_> {
-    /// Makes a backup. There is one of each broker, the last.
+    /// Backs up a broker's disks, replacing its previous backup.
     pub(super) fn copy(&mut self, cluster: &mut Cluster, broker: u32, how: End) -> anyhow::Result<()> {
         let node = cluster.broker(broker);
         end(node, how)?;
@@ -46,7 +46,7 @@ impl Injector<'_> {
         node.start()
     }
 
-    /// Starts nodes with a mistake, lets them try for a while, and puts everything right.
+    /// Starts nodes with a mistake, lets them run for a while, and then corrects it.
     pub(super) fn mistake(
         &mut self,
         cluster: &mut Cluster,
@@ -66,7 +66,7 @@ impl Injector<'_> {
         if !mistake.must_be_refused() {
             wait(for_ms);
         }
-        // Everybody is asked and ended before anything else may fail.
+        // Checks and stops every victim before returning any error.
         let ended: Vec<_> = victims
             .iter()
             .map(|&victim| self.end_mistake(node(cluster, victim), mistake, how))
@@ -82,7 +82,7 @@ impl Injector<'_> {
         ended.into_iter().collect()
     }
 
-    /// Ends a node that runs with a mistake, unless it has refused to.
+    /// Stops a node that was started with a mistake, unless it has refused to start.
     fn end_mistake(&mut self, node: &mut Node, mistake: Mistake, how: End) -> anyhow::Result<()> {
         let deadline = Instant::now() + REFUSED;
         let mut ended = node.ended()?;
@@ -93,7 +93,7 @@ impl Injector<'_> {
         let ran = ended.is_none();
         if ran {
             match how {
-                // It may be refusing just now.
+                // It may be exiting with a refusal right now.
                 End::InOrder => ended = node.ask_to_end()?.filter(|status| !status.success()),
                 End::Killed => node.kill()?,
             }
@@ -112,7 +112,7 @@ impl Injector<'_> {
     }
 }
 
-/// A broker's disk is gone, and a blank one in its place.
+/// Restarts a broker with one of its disks wiped.
 pub(super) fn wipe_disk(cluster: &mut Cluster, broker: u32, disk: usize, how: End) -> anyhow::Result<()> {
     let node = cluster.broker(broker);
     end(node, how)?;
@@ -120,7 +120,7 @@ pub(super) fn wipe_disk(cluster: &mut Cluster, broker: u32, disk: usize, how: En
     node.start()
 }
 
-/// The nodes that start with it do not run.
+/// Makes the mistake. The affected nodes must be stopped.
 fn make(cluster: &mut Cluster, mistake: Mistake) -> anyhow::Result<()> {
     match mistake {
         Mistake::ForgottenDisk { broker, disk } => {
@@ -147,7 +147,7 @@ fn make(cluster: &mut Cluster, mistake: Mistake) -> anyhow::Result<()> {
     }
 }
 
-/// The nodes that had started with it do not run any more.
+/// Corrects the mistake. The affected nodes must be stopped.
 fn put_right(cluster: &mut Cluster, mistake: Mistake) -> anyhow::Result<()> {
     match mistake {
         Mistake::ForgottenDisk { broker, .. } => cluster.broker(broker).configure(),
@@ -166,7 +166,7 @@ fn put_right(cluster: &mut Cluster, mistake: Mistake) -> anyhow::Result<()> {
     }
 }
 
-/// One of a broker's disks, or all of them.
+/// Applies `change` to one of a broker's disks, or to all if `disk` is `None`.
 fn each_disk(
     node: &Node,
     disk: Option<usize>,
@@ -188,10 +188,10 @@ fn swap(cluster: &mut Cluster, brokers: [u32; 2], disk: usize) -> anyhow::Result
     Ok(())
 }
 
-/// What a list of voters becomes by an edit, in the file of the node `own`.
+/// The voter list after `edit`, for the configuration of the node `own`.
 fn wrong_voters(voters: &[(u32, u16)], free_port: u16, own: u32, edit: VotersEdit) -> Vec<(u32, u16)> {
     let mut voters = voters.to_vec();
-    // A controller that is not on its own list is a mistake of another kind: it never gets far.
+    // A controller stays on its own list. Omitting it is a different mistake, which fails early.
     let stays = voters.iter().position(|&(id, _)| id == own).unwrap_or(0);
     match edit {
         VotersEdit::One => voters = vec![voters[stays]],
@@ -212,7 +212,7 @@ fn wrong_voters(voters: &[(u32, u16)], free_port: u16, own: u32, edit: VotersEdi
     voters
 }
 
-/// A neighbour of a folder, with the same name and an ending.
+/// The folder's path with a suffix appended.
 fn beside(folder: &Path, ending: &str) -> PathBuf {
     let mut path = folder.as_os_str().to_owned();
     path.push(format!(".{ending}"));
@@ -228,7 +228,7 @@ fn remove(folder: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// As people copy a folder for a backup: with its times.
+/// Copies a folder as a backup would, preserving timestamps.
 fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
     let copied = Command::new("cp").arg("-a").arg(from).arg(to).status();
     match copied {

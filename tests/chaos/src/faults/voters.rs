@@ -1,10 +1,10 @@
-//! Controllers whose disks are gone for good are replaced while the cluster works, and others die.
+//! Replaces controllers that have lost their disks, while the cluster is serving and other nodes are killed.
 
 use std::thread;
 
 use crate::cluster::Cluster;
 
-/// Does `meanwhile` beside it.
+/// Wipes and replaces a controller, and runs `meanwhile` concurrently.
 pub(super) fn replace_controller(
     cluster: &mut Cluster,
     controller: u32,
@@ -18,7 +18,7 @@ pub(super) fn replace_controller(
     cluster.controller(controller).start()?;
     let tool = cluster.tool();
     thread::scope(|scope| {
-        // An answer may get lost: then the second step, or nothing, is left to be done.
+        // If a response is lost, only the second step may remain, or nothing at all.
         let replaced = scope.spawn(|| {
             tool.insist_on_any(&[
                 &["quorum", "replace", &id, &address],

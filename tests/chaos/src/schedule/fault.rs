@@ -1,87 +1,88 @@
-//! What can be done to a cluster, as data: who is struck, how, for how long.
+//! Faults as data: the affected nodes, the kind of fault, and its duration.
 
 use std::{collections::BTreeSet, fmt};
 
-/// Who is struck.
+/// The node that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Victim {
     /// A broker by its number, from 1.
     Broker(u32),
     /// A controller by its number, from 1.
     Controller(u32),
-    /// The broker that leads this partition when the fault comes.
+    /// The broker that leads this partition when the fault is injected.
     LeaderOf(i32),
-    /// The controller that decides when the fault comes.
+    /// The controller that is active when the fault is injected.
     ActiveController,
 }
 
-/// How a process ends.
+/// How a process is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// SIGTERM, and it takes its time.
+    /// SIGTERM, followed by a clean shutdown.
     InOrder,
     /// `kill -9`.
     Killed,
 }
 
-/// What is done to the cluster. Times are in milliseconds.
+/// A fault to inject. Times are in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// `kill -9` of all of them at once, and their return.
+    /// Kills all victims at once with `kill -9`, and restarts them.
     Kill { victims: BTreeSet<Victim>, down_ms: u64 },
-    /// SIGSTOP beyond the session timeout, then SIGCONT: a zombie that does not know what it missed.
+    /// Sends SIGSTOP for longer than the session timeout, then SIGCONT. The node resumes as a zombie with stale state.
     Pause { victims: BTreeSet<Victim>, for_ms: u64 },
-    /// One is paused, another killed while it is; the killed one returns before the paused one goes on.
+    /// Pauses one node and kills another meanwhile. The killed node restarts before the paused one resumes.
     PauseAndKill {
         paused: Victim,
         killed: Victim,
         for_ms: u64,
     },
-    /// `kill -9`, and the data directory is gone when the broker returns.
+    /// Kills a broker and restarts it without its data directory.
     Wipe { broker: Victim, down_ms: u64 },
-    /// SIGTERM, orderly end and return of one node after the other.
+    /// Shuts down cleanly and restarts one node after the other.
     RollingRestart { victims: Vec<Victim> },
-    /// Everybody lives, and something is slow or wrong for a while; somebody may be killed just then.
+    /// Makes something slow or wrong for a while without stopping nodes. A node may also be killed meanwhile.
     Hinder {
         hindrances: Vec<Hindrance>,
         for_ms: u64,
         killed: Option<Kill>,
     },
-    /// A broker ends, its disks are copied, it returns: a backup.
+    /// Stops a broker, backs up its disks, and restarts it.
     Copy { broker: u32, end: End },
-    /// A broker ends, and returns with the last copy of its disks.
+    /// Stops a broker, and restarts it from its last backup.
     Restore { broker: u32, end: End },
-    /// A broker ends, and one of its disks is blank when it returns.
+    /// Stops a broker, and restarts it with one disk wiped.
     WipeDisk { broker: u32, disk: usize, end: End },
-    /// Everybody ends, and returns with controllers that listen on other ports, as all files say.
+    /// Stops all nodes, moves the controllers to other ports in every configuration file, and restarts all nodes.
     MoveControllers { end: End },
-    /// `kill -9` of a controller whose disk is gone for good. A new one under its id gets its place in the quorum; somebody
-    /// may be killed just then.
+    /// Kills a controller and wipes its disk. A new controller with the same id replaces it in the quorum. Another node
+    /// may be killed meanwhile.
     ReplaceController { controller: u32, killed: Option<Kill> },
-    /// The operation begins, the fault comes in its middle, and the operation ends.
+    /// Starts an operation, injects a fault in the middle of it, and lets the operation complete.
     Amid {
         operation: Operation,
         after_ms: u64,
         fault: Box<Self>,
     },
-    /// Nodes end and start once with a mistake of those who run them; then everything is put right.
+    /// Restarts nodes once with an operator's mistake, and then corrects it.
     Mistake { mistake: Mistake, end: End, for_ms: u64 },
 }
 
-/// A change of who holds what.
+/// An operation that moves replicas or replaces a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
-    /// `kill -9`, for good. Once others have its replicas it is decommissioned, and a blank one joins.
+    /// Kills a broker permanently. Once its replicas are rebuilt elsewhere, it is decommissioned and an empty broker
+    /// joins.
     LoseBroker(Victim),
-    /// A broker hands over everything, and then takes replicas again.
+    /// Drains a broker, and then lets it take replicas again.
     Drain(Victim),
     /// The new replicas of each partition of the first topic.
     Reassign(Vec<Vec<u32>>),
-    /// As [`Fault::ReplaceController`].
+    /// Replaces a controller as [`Fault::ReplaceController`] does.
     ReplaceController(u32),
 }
 
-/// A death in the middle of something else.
+/// A kill in the middle of another fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Kill {
     pub(crate) victim: Victim,
@@ -89,10 +90,10 @@ pub(crate) struct Kill {
     pub(crate) down_ms: u64,
 }
 
-/// What is slow or wrong while everybody lives.
+/// Something that is slow or wrong while the nodes keep running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Hindrance {
-    /// Single calls of one kind return late: the `first`, and every `step`th after it, on each thread.
+    /// Delays individual system calls of one kind: the `first`, and every `step`th after it, on each thread.
     Disk {
         victims: BTreeSet<Victim>,
         call: DiskCall,
@@ -100,65 +101,65 @@ pub(crate) enum Hindrance {
         first: u64,
         step: u64,
     },
-    /// Nothing that these send reaches those. The other way is open, and no connection ends.
+    /// Blocks all traffic from `from` to `to`. The other direction stays open, and no connection is closed.
     Silence {
         from: BTreeSet<Victim>,
         to: BTreeSet<Victim>,
     },
-    /// A broker's disk is down to its reserve.
+    /// A broker's free space is below its disk reserve.
     FullDisk(Victim),
-    /// A machine's clock is wrong by so many hours, and right again afterwards.
+    /// A machine's clock is temporarily wrong by this many hours.
     Clock {
         victim: Victim,
         ahead_hours: i64,
-        /// Wrong since the start of the process, not by a jump.
+        /// The process starts with the wrong clock, instead of seeing it jump.
         boots: bool,
     },
 }
 
-/// Calls that a disk can be slow at.
+/// The kinds of system calls that can be delayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DiskCall {
     /// fdatasync and fsync.
     Sync,
-    /// Reads at a position.
+    /// Positional reads.
     Read,
-    /// Writes at a position.
+    /// Positional writes.
     Write,
-    /// `writev`, which also sends to sockets: a machine that has no time.
+    /// `writev`, which is also used for sockets. This simulates an overloaded machine.
     WriteVectored,
 }
 
-/// What people do wrong for one start.
+/// An operator's mistake that lasts for one start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mistake {
     /// `log.dirs` lacks one of the broker's disks.
     ForgottenDisk { broker: u32, disk: usize },
-    /// An empty folder is where the disk should be, or where all of them should.
+    /// One disk, or every disk if `None`, is replaced by an empty mount point.
     UnmountedDisk { broker: u32, disk: Option<usize> },
-    /// Two brokers have one of each other's disks. They must refuse to start.
+    /// Two brokers have swapped one of their disks. They must refuse to start.
     SwappedDisks { brokers: [u32; 2], disk: usize },
-    /// A controller's disk was replaced by a blank one, and somebody formatted it.
+    /// A controller's disk was replaced by an empty one and formatted.
     BlankController { controller: u32 },
-    /// A node's `controller.quorum.voters` is not the cluster's.
+    /// A node's `controller.quorum.voters` differs from the cluster's.
     WrongVoters { node: Victim, edit: VotersEdit },
 }
 
-/// How a list of voters is wrong.
+/// How a voter list is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum VotersEdit {
-    /// One controller is on it. A controller names itself.
+    /// It lists only one controller. A controller lists itself.
     One,
-    /// One is not on it.
+    /// One controller is missing.
     OneLess,
-    /// A further one is on it, which there never was.
+    /// It lists an extra controller that never existed.
     OneMore,
-    /// The addresses of two are exchanged.
+    /// Two controllers' addresses are swapped.
     Exchanged,
 }
 
 impl Mistake {
-    /// Who starts with it.
+    /// The nodes that start with the mistake.
     pub(crate) fn victims(self) -> Vec<Victim> {
         match self {
             Self::ForgottenDisk { broker, .. } | Self::UnmountedDisk { broker, .. } => {
@@ -170,12 +171,12 @@ impl Mistake {
         }
     }
 
-    /// Whether a node that starts with it would be the bigger mistake.
+    /// Whether a node must refuse to start with this mistake.
     pub(crate) const fn must_be_refused(self) -> bool {
         matches!(self, Self::SwappedDisks { .. })
     }
 
-    /// Whether a copy of the records is not what it was when this is over.
+    /// Whether the mistake can destroy or outdate a replica.
     const fn takes_a_copy(self) -> bool {
         match self {
             Self::ForgottenDisk { .. } | Self::UnmountedDisk { .. } | Self::SwappedDisks { .. } => true,
@@ -195,7 +196,7 @@ impl Mistake {
 }
 
 impl Fault {
-    /// What it is counted as.
+    /// The name under which the fault is counted.
     pub(crate) const fn kind(&self) -> &'static str {
         match self {
             Self::Kill { .. } => "kill",
@@ -220,8 +221,8 @@ impl Fault {
         }
     }
 
-    /// Whether a copy of the records is gone, or older than it was, when this is over: the others must be whole
-    /// before, or acknowledged records are lost by the schedule and not by the cluster.
+    /// Whether the fault destroys or outdates a replica. The other replicas must be in sync first, or the schedule
+    /// itself would lose acknowledged records.
     pub(crate) const fn takes_a_copy(&self) -> bool {
         match self {
             Self::Wipe { .. } | Self::Restore { .. } | Self::WipeDisk { .. } => true,
@@ -262,7 +263,7 @@ impl fmt::Display for Kill {
     }
 }
 
-/// Names with commas between them.
+/// Joins the victims' names with commas.
 fn list<'a>(victims: impl IntoIterator<Item = &'a Victim>) -> String {
     let names: Vec<_> = victims.into_iter().map(ToString::to_string).collect();
     names.join(", ")

@@ -1,4 +1,5 @@
-//! The healing deck: brokers and controllers come and go, replicas move, and in the middle of each something else goes wrong.
+//! The healing deck: brokers and controllers are replaced and replicas move, with another fault in the middle of each
+//! operation.
 
 use super::{Dealer, Fault, Hindrance, Operation, slow, usual};
 
@@ -18,12 +19,12 @@ pub(super) const DECK: [Card; 5] = [
     Card::ReplaceController,
 ];
 
-/// How long a broker may be away before its replicas are built elsewhere: shorter than many a fault.
+/// How long a broker may be down before its replicas are rebuilt elsewhere. It is shorter than many faults.
 pub(crate) const RECOVERY_DELAY_MS: u64 = 1000;
-/// Of the partitions, on a cluster that has a broker more.
+/// The replication factor. The cluster has one more broker than this.
 pub(crate) const REPLICAS: u32 = 3;
 
-/// None takes a disk: the operation may have taken one.
+/// None of these faults destroys a disk, because the operation may already have destroyed one.
 const DEATHS_AND_PAUSES: [usual::Card; 6] = [
     usual::Card::KillLeader,
     usual::Card::KillControllers,
@@ -49,7 +50,7 @@ pub(super) fn play(card: Card, dealer: &mut Dealer) -> Fault {
             Operation::ReplaceController(dealer.random.between(1, dealer.shape.controllers.into()) as u32)
         }
     };
-    // A lost broker's replicas begin to move when it has been missed, and waited for.
+    // A lost broker's replicas start to move after the session timeout plus the recovery delay.
     let noticed_ms = match card {
         Card::LoseBroker => dealer.shape.session_timeout.as_millis() as u64 + RECOVERY_DELAY_MS,
         Card::Drain | Card::Reassign | Card::ReplaceController => 0,

@@ -1,8 +1,7 @@
-//! Which faults, in which order, with which pauses: a pure function of the deck and the seed.
+//! The schedule of faults and pauses, as a pure function of the deck and the seed.
 //!
-//! Kinds of faults are dealt like cards: each comes once before any comes again, so that a short run
-//! sees most of them. Who leads a partition when its turn comes is the cluster's doing, not the seed's:
-//! the schedule names the partition.
+//! Kinds of faults are dealt like cards. The whole deck is played before it is reshuffled, so that a short run sees
+//! most kinds. The seed cannot determine which broker leads a partition, so the schedule names the partition instead.
 
 mod fault;
 pub(crate) mod healing;
@@ -19,15 +18,15 @@ use crate::random::Random;
 pub(crate) use fault::{DiskCall, End, Fault, Hindrance, Kill, Mistake, Operation, Victim, VotersEdit};
 pub(crate) use slow::CLOCK_HOURS;
 
-/// What a run's cluster looks like.
+/// The size and session timeout of a run's cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shape {
     pub(crate) brokers: u32,
     pub(crate) controllers: u32,
     pub(crate) partitions: i32,
-    /// Log directories of each broker.
+    /// The number of log directories per broker.
     pub(crate) disks: usize,
-    /// A pause that is to be noticed lasts longer than this.
+    /// A pause must last longer than this for the cluster to notice it.
     pub(crate) session_timeout: Duration,
 }
 
@@ -50,7 +49,7 @@ pub(crate) enum Deck {
     Healing,
 }
 
-/// A fault and how long it is quiet before it.
+/// A fault and the quiet period before it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Episode {
     pub(crate) quiet_ms: u64,
@@ -66,7 +65,7 @@ enum Card {
     ReplaceController,
 }
 
-/// How often that comes in a deal of the voters' deck.
+/// The number of controller replacements in the voters deck.
 const REPLACEMENTS: usize = 5;
 
 impl Deck {
@@ -83,7 +82,7 @@ impl Deck {
         }
     }
 
-    /// What is played before the first deal.
+    /// The cards that are played before the first deal.
     fn opening(self) -> Vec<Card> {
         match self {
             Self::Usual | Self::Slow | Self::Moving | Self::Voters | Self::Healing => Vec::new(),
@@ -116,14 +115,14 @@ impl Schedule {
     fn quiet_ms(&mut self, card: Card) -> u64 {
         let random = &mut self.dealer.random;
         match self.deck {
-            // Something is written before it is copied.
+            // Leaves time for records to be written before the backup.
             Deck::Operator if card == Card::Operator(operator::Card::Copy) => random.between(1000, 2000),
-            // Sometimes the next fault comes before the last one is over for the cluster.
+            // Sometimes the next fault comes before the cluster has recovered from the last one.
             Deck::Usual | Deck::Moving | Deck::Voters if random.one_in(3) => random.between(0, 300),
             Deck::Usual | Deck::Moving | Deck::Voters => random.between(500, 4000),
-            // Something is written that has to be copied.
+            // Leaves time for records to be written, so that there is data to move.
             Deck::Healing => random.between(1000, 2000),
-            // Their faults take time themselves.
+            // These faults take long enough by themselves.
             Deck::Slow | Deck::Operator => random.between(0, 1000),
         }
     }
@@ -156,17 +155,17 @@ impl Iterator for Schedule {
     }
 }
 
-/// Draws what a card leaves open.
+/// Draws the random details of each card's fault.
 #[derive(Clone, Debug)]
 struct Dealer {
     shape: Shape,
     random: Random,
-    /// Brokers of which there is a copy.
+    /// The brokers that have a backup.
     copied: BTreeSet<u32>,
 }
 
 impl Dealer {
-    /// Half of those that go down come back at once, the others later.
+    /// A random downtime. Half of the killed nodes restart immediately.
     fn down_ms(&mut self) -> u64 {
         if self.random.one_in(2) {
             0
@@ -211,7 +210,7 @@ impl Dealer {
         }
     }
 
-    /// At least one of them, at random.
+    /// A random non-empty subset.
     fn some(&mut self, all: impl Iterator<Item = Victim>) -> BTreeSet<Victim> {
         let mut all: Vec<_> = all.collect();
         self.random.shuffle(&mut all);

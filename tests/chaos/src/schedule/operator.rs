@@ -1,7 +1,7 @@
-//! The operator's deck: backups restored, disks forgotten, exchanged and wiped, lists edited.
+//! The operator deck: restored backups, forgotten, swapped and wiped disks, and wrong voter lists.
 //!
-//! No more than one copy of the records is taken at a time: whoever plays a fault that
-//! [takes a copy](Fault::takes_a_copy) waits before until every replica is in sync.
+//! At most one replica is lost at a time. Before a fault that [takes a copy](Fault::takes_a_copy), the injector waits
+//! until every replica is in sync.
 
 use super::{Dealer, End, Fault, Mistake, Shape, Victim, VotersEdit};
 
@@ -12,7 +12,7 @@ pub(super) enum Card {
     WipeDisk,
     ForgottenDisk,
     UnmountedDisk,
-    /// All of a broker's disks.
+    /// Unmounts all of a broker's disks.
     UnmountedDisks,
     SwappedDisks,
     BlankController,
@@ -37,7 +37,7 @@ pub(super) const DECK: [Card; 13] = [
     Card::KillLeader,
 ];
 
-/// Played before all others, so that there is a copy to restore.
+/// Played first, so that there is a backup to restore.
 pub(super) const OPENING: [Card; 1] = [Card::Copy];
 
 pub(super) fn play(card: Card, dealer: &mut Dealer) -> Fault {

@@ -1,5 +1,5 @@
-//! The slow deck: everybody lives, and disks, connections and clocks are not what they should be. Half of the
-//! time somebody who leads is killed just then.
+//! The slow deck: slow disks, silenced connections and wrong clocks while the nodes keep running. Half of the time a
+//! leader or the active controller is killed meanwhile.
 
 use std::collections::BTreeSet;
 
@@ -10,11 +10,11 @@ pub(super) enum Card {
     SlowLeader,
     SlowBrokers,
     SlowControllers,
-    /// A broker does not hear what the controllers have decided; they hear it.
+    /// Traffic from the controllers to one broker is blocked. They still receive its messages.
     LateMetadata,
-    /// A broker's requests and acknowledgements do not reach the others.
+    /// A broker's requests and acknowledgements do not reach the other brokers.
     SilentFollower,
-    /// What a leader sends does not reach the others.
+    /// A leader's messages do not reach the other brokers.
     SilentLeader,
     ClockJumps,
     /// A machine starts with a wrong clock.
@@ -38,7 +38,7 @@ pub(super) const DECK: [Card; 12] = [
     Card::SlowAndSilent,
 ];
 
-/// The farthest that a clock is wrong, in hours. Topics take records that are twice as far ahead of a broker.
+/// The maximum clock error, in hours. Topics accept timestamps up to twice this far ahead of a broker's clock.
 pub(crate) const CLOCK_HOURS: u64 = 30 * 24;
 
 pub(super) fn play(card: Card, dealer: &mut Dealer) -> Fault {
@@ -61,7 +61,7 @@ pub(super) fn play(card: Card, dealer: &mut Dealer) -> Fault {
     hinder(hindrances, dealer)
 }
 
-/// For some seconds, and perhaps with a death in them.
+/// A fault that applies the hindrances for a few seconds, half of the time with a kill in the middle.
 pub(super) fn hinder(hindrances: Vec<Hindrance>, dealer: &mut Dealer) -> Fault {
     let for_ms = dealer.random.between(1000, 4000);
     let killed = dealer.random.one_in(2).then(|| Kill {
@@ -86,14 +86,14 @@ pub(super) fn hinder(hindrances: Vec<Hindrance>, dealer: &mut Dealer) -> Fault {
 
 fn slow_disks(victims: BTreeSet<Victim>, dealer: &mut Dealer) -> Hindrance {
     let random = &mut dealer.random;
-    // Flushes are what a disk is slow at most of the time.
+    // Flushes are the most common slow disk operation.
     let call = match random.below(6) {
         0 => DiskCall::Read,
         1 => DiskCall::Write,
         2 => DiskCall::WriteVectored,
         _ => DiskCall::Sync,
     };
-    // Around the timeouts of elections, leases and sessions, each as often as the others.
+    // Three equally likely ranges, around the election, lease and session timeouts.
     let (low, high) = [(50, 400), (400, 1500), (1500, 5000)][random.below(3) as usize];
     Hindrance::Disk {
         victims,
@@ -122,7 +122,7 @@ fn late_metadata(dealer: &mut Dealer) -> Hindrance {
     }
 }
 
-/// Only the other brokers do not hear it: for the controllers it is as alive as ever.
+/// Blocks a broker's traffic to the other brokers only, so the controllers still consider it alive.
 fn silent_broker(broker: Victim, dealer: &mut Dealer) -> Hindrance {
     let all = || (1..=dealer.shape.brokers).map(Victim::Broker);
     Hindrance::Silence {
@@ -131,7 +131,7 @@ fn silent_broker(broker: Victim, dealer: &mut Dealer) -> Hindrance {
     }
 }
 
-/// One machine's: where most clocks are wrong, nobody can know.
+/// Sets one machine's clock wrong. If most clocks were wrong, the cluster could not detect it.
 fn wrong_clock(boots: bool, dealer: &mut Dealer) -> Hindrance {
     let victim = if dealer.random.one_in(4) {
         dealer.controller()
@@ -141,7 +141,7 @@ fn wrong_clock(boots: bool, dealer: &mut Dealer) -> Hindrance {
     let hours = dealer.random.between(2, CLOCK_HOURS) as i64;
     Hindrance::Clock {
         victim,
-        // A clock that is ahead deletes; one that is behind only keeps.
+        // Mostly ahead, because only a clock that is ahead deletes data early.
         ahead_hours: if dealer.random.one_in(4) { -hours } else { hours },
         boots,
     }

@@ -35,7 +35,7 @@ fn a_seed_stays_the_schedule_it_was() {
     // SplitMix64's own test vector.
     assert_eq!(random.next(), 0xE220_A839_7B1D_CDAF);
     assert_eq!(random.next(), 0x6E78_9E6A_A1B9_65F4);
-    // What the usual deck did with seed 7 before there were others.
+    // The schedule of the usual deck for seed 7, from before other decks were added.
     let told: Vec<_> = first(Deck::Usual, 7, 10)
         .iter()
         .map(|episode| episode.fault.to_string())

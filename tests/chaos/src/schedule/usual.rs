@@ -1,4 +1,4 @@
-//! The usual deck: deaths, pauses, restarts, disks that are gone.
+//! The usual deck: kills, pauses, restarts and wiped disks.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,7 @@
-//! Transactional producers of the second protocol (KIP-890): each transaction has an epoch of its own.
+//! Producers of transaction protocol V2 (KIP-890), in which each transaction has its own epoch.
 //!
-//! So what comes late must not count. These producers see to it that something does: now and then a batch of a transaction
-//! that was aborted, and the request that ended one, are sent when the next is open, as a network would that had held them
-//! up.
+//! Late requests must therefore have no effect. These producers simulate network delays to test that: while the next
+//! transaction is open, they resend the previous EndTxn request, and sometimes send a batch of an aborted transaction.
 
 use std::{
     collections::BTreeMap,
@@ -26,33 +25,33 @@ use crate::{
     wire::{Brokers, error, text},
 };
 
-/// The versions that speak the protocol.
+/// The API versions of transaction protocol V2.
 const INIT_PRODUCER_ID: i16 = 5;
 const PRODUCE: i16 = 12;
 const END_TXN: i16 = 5;
 const TRANSACTIONAL: i16 = 0x10;
 
-/// For everything that has to be asked again, in a cluster that heals.
+/// The timeout for retrying a request while the cluster recovers.
 const PATIENCE: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(20);
 const PADDING: u64 = 400;
 
-/// How a producer transacts: its seed's draw.
+/// A producer's behaviour, drawn from its seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Habits {
-    /// After which its coordinator aborts by itself.
+    /// The transaction timeout, after which the coordinator aborts.
     timeout_ms: i32,
-    /// Requests to each leader in one transaction, at most.
+    /// The maximum number of requests to each leader per transaction.
     rounds: u64,
-    /// Records for one partition in one request, at most.
+    /// The maximum number of records per partition and request.
     records: u64,
-    /// Between two requests, at most, in milliseconds.
+    /// The maximum pause between requests.
     pause_ms: u64,
-    /// One transaction in so many is aborted.
+    /// One in this many transactions is aborted.
     aborts: u64,
-    /// In one transaction of so many something comes late.
+    /// One in this many aborted transactions has a late batch.
     late: u64,
-    /// After that it is thrown away in the middle of a transaction.
+    /// After this long the producer is dropped in the middle of a transaction.
     life: Duration,
 }
 
@@ -71,7 +70,7 @@ impl Habits {
     }
 }
 
-/// Transacts until told to stop, under one transactional id over all of its lives.
+/// Runs transactions until stopped. All instances of the producer use the same transactional id.
 pub(crate) fn run(target: &Target, seed: u64, recorder: &Recorder, stop: &AtomicBool) -> anyhow::Result<()> {
     let mut random = Random::new(seed);
     let habits = Habits::draw(&mut random);
@@ -95,23 +94,23 @@ pub(crate) fn run(target: &Target, seed: u64, recorder: &Recorder, stop: &Atomic
     Ok(())
 }
 
-/// Why something was not done.
+/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Failure {
     /// The transaction can only be aborted.
     MustAbort(ErrorCode),
-    /// The client has to begin anew. What it asked for last may have happened.
+    /// The client must restart. Its last request may have taken effect.
     Over(String),
 }
 
-/// A request that is held up.
+/// A delayed request.
 #[derive(Debug)]
 enum Late {
     Batch(i32, Box<ProduceRequest>),
     End(EndTxnRequest),
 }
 
-/// One life of a producer.
+/// One instance of a producer.
 struct Client<'a> {
     brokers: Brokers,
     target: &'a Target,
@@ -120,13 +119,13 @@ struct Client<'a> {
     account: Account<'a>,
     sent: u32,
     producer: (ProducerId, i16),
-    /// The next one of each partition.
+    /// The next sequence number of each partition.
     sequences: BTreeMap<i32, i32>,
-    /// What comes in the next transaction.
+    /// The requests to send during the next transaction.
     late: Vec<Late>,
 }
 
-/// What one transaction writes to one partition.
+/// The records of one round of produce requests, by partition.
 type Batches = BTreeMap<i32, Vec<Sent>>;
 
 impl Client<'_> {
@@ -137,7 +136,7 @@ impl Client<'_> {
             let mut values = Vec::new();
             let written = self.write(random, &mut values);
             if values.is_empty() && written.is_ok() {
-                // Nothing has begun, and there is nothing to end.
+                // No transaction has begun, so there is nothing to end.
                 continue;
             }
             let is_aborted = random.one_in(self.habits.aborts);
@@ -146,12 +145,12 @@ impl Client<'_> {
             }
             self.account.together(&values);
             if Instant::now() > death {
-                // As a program that crashes: whoever comes next under its id aborts this.
+                // Simulates a crash. The next instance with this id aborts the transaction.
                 self.account.aborted(&values);
                 return Ok(());
             }
             if is_aborted || written.is_err() {
-                // Nobody has asked for its commit, whatever becomes of this.
+                // No commit was requested, so the records count as aborted whatever happens next.
                 self.account.aborted(&values);
                 if let Err(Failure::Over(why)) = written {
                     return Err(Failure::Over(why));
@@ -182,7 +181,7 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Fences whoever wrote under the id before.
+    /// Obtains a producer id and epoch, which fences earlier instances.
     fn initialize(&mut self) -> Result<(), Failure> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(self.id.clone()))
@@ -195,7 +194,7 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Writes the records of one transaction; `values` has what was sent, also where it fails.
+    /// Writes the records of one transaction. `values` receives everything that was sent, even on failure.
     fn write(&mut self, random: &mut Random, values: &mut Vec<Sent>) -> Result<(), Failure> {
         for _ in 0..random.between(1, self.habits.rounds) {
             let mut batches = Batches::new();
@@ -221,7 +220,7 @@ impl Client<'_> {
         sent
     }
 
-    /// Has each partition's leader take its batch.
+    /// Sends each batch to its partition's leader, retrying until all are acknowledged.
     fn produce(&mut self, mut batches: Batches, padding: usize) -> Result<(), Failure> {
         while !batches.is_empty() {
             self.until_answered(|client| {
@@ -308,7 +307,7 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Sends one batch of this transaction, which is going to be aborted, so that it arrives in the next.
+    /// Holds back one batch of this transaction, which will be aborted, so that it arrives during the next one.
     fn hold_up(&mut self, random: &mut Random, values: &mut Vec<Sent>) {
         let partition = random.below(self.target.partitions as u64) as i32;
         let sent = self.invoke(partition);
@@ -317,7 +316,7 @@ impl Client<'_> {
         self.late.push(Late::Batch(partition, Box::new(request)));
     }
 
-    /// Whatever is answered: it is too late.
+    /// Sends a delayed request. Its response is only noted in the history.
     fn arrive(&mut self, late: Late) {
         let arrived = match late {
             Late::Batch(partition, request) => self.brokers.leaders(&self.target.topic).and_then(|leaders| {
@@ -338,7 +337,8 @@ impl Client<'_> {
         }
     }
 
-    /// Makes a request again while that makes sense. It gives the answer's code, and what else it says.
+    /// Retries a request on retriable errors until the timeout. `request` returns the response's error code and its
+    /// result.
     fn until_answered<T>(
         &mut self,
         mut request: impl FnMut(&mut Self) -> anyhow::Result<(i16, T)>,
@@ -349,7 +349,7 @@ impl Client<'_> {
                 Ok((code, answer)) => match error(code) {
                     None => return Ok(answer),
                     Some(error) if error.is_retriable() => error.to_string(),
-                    // The coordinator has ended the transaction by itself, or the leader knows of a later one.
+                    // The coordinator has aborted the transaction, or the leader knows a later epoch.
                     Some(
                         error @ (ErrorCode::TransactionAbortable
                         | ErrorCode::InvalidProducerEpoch

@@ -1,10 +1,11 @@
-//! Transactional producers, and what their readers may see: all of a transaction or nothing.
+//! Transactional producers. Readers must see either all of a transaction or none of it.
 //!
-//! To the history a record is a value like any other, whose answer is its transaction's: acknowledged with the commit,
-//! refused where nobody ever asked for a commit. The topic's partitions have numbers of their own there.
+//! In the history a transactional record is an ordinary value that has its transaction's outcome. It is acknowledged by
+//! the commit, and rejected if no commit was ever requested. The topic's partitions have a separate range of numbers
+//! there.
 //!
-//! Two kinds write side by side: [`stock`] ones by librdkafka, which speaks the first protocol alone, and [`epochs`] of the
-//! second (KIP-890).
+//! Two kinds of producer run side by side: [`stock`] uses librdkafka, which supports only transaction protocol V1, and
+//! [`epochs`] uses V2 (KIP-890).
 
 pub(crate) mod epochs;
 pub(crate) mod stock;
@@ -21,17 +22,17 @@ use crate::{
 };
 
 pub(crate) const PARTITIONS: i32 = 3;
-/// What a history calls the topic's first partition.
+/// The number of the topic's first partition in the history.
 pub(crate) const FIRST_PARTITION: Partition = 1000;
-/// Who transacts, of each kind.
+/// The number of producers of each kind.
 pub(crate) const PRODUCERS: u64 = 2;
-/// What every broker is told: a transaction that its client has left is over soon.
+/// A setting for every broker, so that abandoned transactions are aborted quickly.
 pub(crate) const BROKER_SETTING: (&str, &str) = (
     "transaction.abort.timed.out.transaction.cleanup.interval.ms",
     "500",
 );
 
-/// Makes the topic.
+/// Creates the topic.
 pub(crate) fn create(cluster: &Cluster, further: &[(&'static str, String)]) -> anyhow::Result<Target> {
     Ok(Target {
         bootstrap: cluster.bootstrap().to_owned(),
@@ -40,7 +41,7 @@ pub(crate) fn create(cluster: &Cluster, further: &[(&'static str, String)]) -> a
     })
 }
 
-/// The topic as readers tell of it. librdkafka gives them what is committed, by default.
+/// The transactional topic's representation in the history. librdkafka uses `read_committed` by default.
 #[derive(Debug)]
 pub(crate) struct OfTransactions;
 
@@ -64,14 +65,14 @@ impl Content for OfTransactions {
     }
 }
 
-/// What a producer tells the history.
+/// Records one transactional producer's events in the history.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Account<'a> {
     process: Process,
     recorder: &'a Recorder,
 }
 
-/// A value, and where it went, by the history's numbers.
+/// A sent value and its partition, as numbered in the history.
 pub(crate) type Sent = (Partition, Value);
 
 impl<'a> Account<'a> {
@@ -79,7 +80,7 @@ impl<'a> Account<'a> {
         Self { process, recorder }
     }
 
-    /// The value with this number is about to be sent to a partition of the topic.
+    /// Records that the value with this number is about to be sent to a partition.
     pub(crate) fn invoked(self, partition: i32, number: u32) -> Sent {
         let (partition, value) = (FIRST_PARTITION + partition, payload::value(self.process, number));
         self.recorder
@@ -87,13 +88,13 @@ impl<'a> Account<'a> {
         (partition, value)
     }
 
-    /// These were sent in one transaction.
+    /// Records that these values were sent in one transaction.
     pub(crate) fn together(self, values: &[Sent]) {
         let values = values.to_vec();
         self.recorder.record(self.process, Event::Together { values });
     }
 
-    /// How their transaction has ended.
+    /// Records the outcome of these values' transaction.
     pub(crate) fn answered(self, values: &[Sent], outcome: &Outcome) {
         for &(partition, value) in values {
             let outcome = outcome.clone();
@@ -106,7 +107,7 @@ impl<'a> Account<'a> {
         }
     }
 
-    /// Their transaction was aborted, or is one that nobody will ever commit.
+    /// Records that these values' transaction was aborted or will never be committed.
     pub(crate) fn aborted(self, values: &[Sent]) {
         let error = ABORTED.to_owned();
         self.answered(values, &Outcome::Refused { error });

@@ -1,4 +1,4 @@
-//! Transactional producers by librdkafka, of the first protocol: they keep their epoch from one transaction to the next.
+//! Transactional producers that use librdkafka and transaction protocol V1. They keep their epoch between transactions.
 
 use std::{
     sync::{
@@ -19,19 +19,19 @@ use rdkafka::{
 use super::{Account, Sent};
 use crate::{payload, producer::Target, random::Random, recorder::Recorder};
 
-/// Records of a transaction at most.
+/// The maximum number of records per transaction.
 const MOST_RECORDS: u64 = 12;
-/// One transaction in so many is aborted.
+/// One in this many transactions is aborted.
 const ABORTS: u64 = 5;
-/// For one call; librdkafka goes on where it was when it is called again.
+/// The timeout of one call. librdkafka resumes the operation when it is called again.
 const CALL: Duration = Duration::from_secs(5);
-/// For everything that a call takes, in a cluster that heals.
+/// The timeout for retrying a call while the cluster recovers.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// A producer that has lived so long is thrown away in the middle of a transaction.
+/// After this long a producer is dropped in the middle of a transaction.
 const LIFE: Duration = Duration::from_secs(15);
 const PADDING: u64 = 400;
 
-/// Notes what librdkafka says.
+/// Adds librdkafka's log messages and errors to the history as notes.
 #[derive(Debug)]
 struct Notes {
     process: Process,
@@ -52,12 +52,12 @@ impl ClientContext for Notes {
 impl ProducerContext for Notes {
     type DeliveryOpaque = ();
 
-    /// Nothing counts before the commit, which fails where a record was not written.
+    /// Ignores delivery reports. Only the commit counts, and it fails if a record was not written.
     fn delivery(&self, _: &DeliveryResult<'_>, (): ()) {}
 }
 
-/// Transacts until told to stop, under one transactional id over all of its lives. Fails only where no client can be
-/// made.
+/// Runs transactions until stopped. All instances of the producer use the same transactional id. Fails only if a client
+/// cannot be created.
 pub(crate) fn run(
     target: &Target,
     seed: u64,
@@ -103,14 +103,14 @@ fn connect(
         .context("cannot make a transactional producer")
 }
 
-/// One life of a producer.
+/// One instance of a producer.
 struct Client<'a> {
     producer: ThreadedProducer<Notes>,
     account: Account<'a>,
     sent: u32,
 }
 
-/// How a call ended that may have to be made again.
+/// The result of a retried call.
 enum Ended {
     Done,
     /// The transaction can only be aborted.
@@ -125,7 +125,7 @@ impl Client<'_> {
             self.producer.begin_transaction()?;
             let values = self.send(target, random);
             if Instant::now() > death {
-                // As a program that crashes: whoever comes next under its id aborts this.
+                // Simulates a crash. The next instance with this id aborts the transaction.
                 self.account.aborted(&values);
                 return Ok(());
             }
@@ -139,7 +139,7 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Sends some records, and gives what they are.
+    /// Sends a random number of records and returns them.
     fn send(&mut self, target: &Target, random: &mut Random) -> Vec<Sent> {
         let count = random.between(1, MOST_RECORDS);
         let mut values = Vec::new();
@@ -185,7 +185,7 @@ impl Client<'_> {
     }
 }
 
-/// Makes a call again while librdkafka says that it may.
+/// Retries a call while librdkafka reports a retriable error, until the timeout.
 fn until_answered(call: impl Fn() -> Result<(), KafkaError>) -> Result<Ended, KafkaError> {
     let give_up = Instant::now() + PATIENCE;
     loop {
@@ -193,15 +193,15 @@ fn until_answered(call: impl Fn() -> Result<(), KafkaError>) -> Result<Ended, Ka
             Ok(()) => return Ok(Ended::Done),
             Err(KafkaError::Transaction(error)) if error.txn_requires_abort() => return Ok(Ended::MustAbort),
             Err(KafkaError::Transaction(error)) if error.is_retriable() && Instant::now() < give_up => {}
-            // What is on its way is waited for first.
+            // The flush of the records in flight, which comes first, has not finished.
             Err(KafkaError::Flush(_)) if Instant::now() < give_up => {}
             Err(error) => return Err(error),
         }
     }
 }
 
-/// Writes a record outside of any transaction to each partition. Readers of what is committed are given it once every
-/// transaction before it has ended.
+/// Writes a non-transactional record to each partition. `read_committed` consumers receive it once all earlier
+/// transactions have ended.
 pub(crate) fn mark_ends(target: &Target, recorder: &Arc<Recorder>) -> anyhow::Result<()> {
     let process = recorder.new_process();
     let producer: ThreadedProducer<Notes> = ClientConfig::new()
