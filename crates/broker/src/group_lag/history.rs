@@ -73,15 +73,14 @@ struct PartitionProgress {
 impl LagHistory {
     /// Records a measurement of all groups that this broker coordinates, and drops all other groups.
     pub(super) fn take(&self, now: Instant, now_ms: i64, measured: Vec<Measured>) {
-        let mut before = std::mem::take(&mut *self.0.lock());
-        let courses = measured.into_iter().map(|Measured { group, places }| {
+        // The lock is held throughout, so that a concurrent request does not find a group unmeasured.
+        let mut courses = self.0.lock();
+        let mut before = std::mem::take(&mut *courses);
+        courses.extend(measured.into_iter().map(|Measured { group, places }| {
             let mut course = before.remove(&group).unwrap_or_default();
             course.take(now, now_ms, places);
             (group, course)
-        });
-        // The update runs without the lock. Until it is stored, readers find the map empty.
-        let courses = courses.collect();
-        *self.0.lock() = courses;
+        }));
     }
 
     /// The lag history of a group, or `None` if it has not been measured yet.
