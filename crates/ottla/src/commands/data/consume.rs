@@ -150,8 +150,9 @@ impl Consume {
             .context("cannot make a consumer")?;
         let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
         consumer.subscribe(&topics).context("cannot subscribe")?;
-        // Dropping the consumer leaves the group, on success or failure.
-        self.print(&consumer, stop)
+        let consumed = self.print(&consumer, stop);
+        leave_group(consumer);
+        consumed
     }
 
     fn config(&self) -> anyhow::Result<ClientConfig> {
@@ -264,6 +265,23 @@ impl Consume {
             }
         }
         commit_at_last(consumer)
+    }
+}
+
+/// Closes the consumer, which leaves its group. librdkafka's close has no timeout and can hang during a cooperative rebalance,
+/// so it runs on a thread that is abandoned if it takes too long.
+fn leave_group(consumer: BaseConsumer<PrintingContext>) {
+    const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
+
+    let (closed, is_closed) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        drop(consumer);
+        let _ = closed.send(());
+    });
+    if is_closed.recv_timeout(CLOSE_TIMEOUT).is_err() {
+        eprint_line!(
+            "ottla: leaving the group timed out after {CLOSE_TIMEOUT:?}; the coordinator removes this member when its session expires"
+        );
     }
 }
 
