@@ -274,7 +274,7 @@ fn leave_group(consumer: BaseConsumer<PrintingContext>) {
     const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 
     let (closed, is_closed) = std::sync::mpsc::channel();
-    std::thread::spawn(move || {
+    thread::spawn(move || {
         drop(consumer);
         let _ = closed.send(());
     });
