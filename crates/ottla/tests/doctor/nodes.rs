@@ -63,8 +63,9 @@ fn the_recommended_command_recovers_a_partition_whose_only_broker_is_gone() {
     let offline = "partition: Topic orders has no leader for partition 0: …";
     let advice = expect(&mut doctor(loopback(port)), &[offline, down[0], down[1]]);
     assert!(advice.starts_with("Start broker 1, which is down."), "{advice}");
-    follow(&advice, port, &["--yes"]);
+    assert!(advice.contains("first run `ottla brokers unregister"), "{advice}");
     run_until_it_succeeds(port, &["brokers", "unregister", "1"]);
+    follow(&advice, port, &["--yes"]);
     expect(&mut doctor(loopback(port)), &[]);
 }
 
