@@ -40,8 +40,8 @@ scripts/lint.sh
 step documentation
 RUSTDOCFLAGS="-D warnings" cargo doc "${as_tested[@]}" --no-deps --locked --quiet
 step "the console's pages: types, lints, tests, and that dist/ is what they make"
-(cd crates/broker/console && again npm ci --silent && npm run --silent check)
-(cd tests/console && ../../crates/broker/console/node_modules/.bin/biome lint --error-on-warnings .)
+(cd console && again npm ci --silent && npm run --silent check)
+(cd tests/console && ../../console/node_modules/.bin/biome lint --error-on-warnings .)
 step "alert rules"
 deploy/check.sh rules
 step "tests of every crate"

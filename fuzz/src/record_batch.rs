@@ -3,7 +3,7 @@
 //! The first byte chooses the rules, the rest is the batch. Its checksum is put right first: no
 //! fuzzer guesses one.
 
-use broker::records::{RecordRules, TopicCompression, validate};
+use broker::partitions::validation::{RecordRules, TopicCompression, validate};
 use bytes::Bytes;
 use protocol::{
     ErrorCode, Offset,

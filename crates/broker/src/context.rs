@@ -8,21 +8,20 @@ use storage::LogManager;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::client_memory::ClientMemory;
-use crate::client_quotas::ClientQuotas;
-use crate::clock::ClusterClock;
+use crate::clients::memory::ClientMemory;
+use crate::clients::quotas::ClientQuotas;
 use crate::config::BrokerConfig;
-use crate::controller_client::ControllerClient;
+use crate::control_plane::clock::ClusterClock;
+use crate::control_plane::controller_client::ControllerClient;
+use crate::control_plane::producer_ids::ProducerIds;
+use crate::control_plane::session::ImageStore;
 use crate::coordinators::{GroupCoordinator, TransactionCoordinator};
-use crate::diagnosis::Diagnostics;
-use crate::figures::Figures;
-use crate::group_lag::LagHistory;
-use crate::partitions::settings_cache::SettingsCache;
+use crate::monitoring::diagnosis::Diagnostics;
+use crate::monitoring::group_lag::LagHistory;
+use crate::monitoring::stats::Figures;
+use crate::partitions::append::Appender;
 use crate::peers::Peers;
-use crate::producer_ids::ProducerIds;
-use crate::records::Validator;
-use crate::session::ImageStore;
-use crate::shutdown::NodeShutdown;
+use crate::peers::shutdown::NodeShutdown;
 
 /// The broker components that request handlers use.
 #[derive(Debug)]
@@ -37,10 +36,8 @@ pub struct BrokerContext {
     pub replicas: Arc<ReplicaManager>,
     /// Leaders that this broker follows, or followed, and whose streams broke a moment ago.
     pub lost_leaders: LostLeaders,
-    /// Validates produced records.
-    pub validator: Validator,
-    /// The topic settings that validation uses.
-    pub(crate) topic_settings: SettingsCache,
+    /// Validates and appends produced batches.
+    pub(crate) appender: Appender,
     /// The client for the active controller.
     pub controller: ControllerClient,
     /// Ids for idempotent producers.

@@ -28,14 +28,8 @@ pub const RECORDS_IN_BY_TOPIC: &str = "ottla_topic_messages_in_total";
 /// Logins at SASL listeners, by `outcome`: `succeeded`, `failed`, or `abandoned` by the client. HTTP and gRPC
 /// authenticate every request, so only their failures are counted.
 pub const LOGINS: &str = "ottla_logins_total";
-/// Kafka connections open on the client ports.
-pub const CONNECTIONS: &str = "ottla_connections";
 /// The bytes of `ottla.client.memory.bytes` that large requests and responses occupy.
 pub const CLIENT_MEMORY: &str = "ottla_client_memory_bytes";
-/// Seconds until a `listener`'s certificate expires; negative once it has expired.
-pub const CERTIFICATE_EXPIRY: &str = "ottla_certificate_expiry_seconds";
-/// Connections from other nodes without TLS.
-pub const PLAIN_NODE_CONNECTIONS: &str = "ottla_internal_plain_connections";
 /// Whether this broker is registered, caught up and unfenced: 1 or 0.
 pub const BROKER_READY: &str = "ottla_broker_ready";
 /// Offset of the metadata log that this broker has applied.
@@ -46,8 +40,6 @@ pub const ASIDE_BYTES: &str = "ottla_aside_bytes";
 /// The metric's `# HELP` text.
 pub const ASIDE_BYTES_HELP: &str =
     "Bytes of a replica that lies aside; ottla brokers describe says why, and how it is removed";
-/// Whether this response omits the series that name topics and groups, because the caller may not describe the cluster: 1 or 0.
-pub const NAMES_WITHHELD: &str = "ottla_metrics_names_withheld";
 /// By how many seconds this machine's clock is ahead of most of the cluster's; below 0 where it is behind.
 pub const CLOCK_AHEAD: &str = "ottla_clock_ahead_seconds";
 /// Whether this broker knows the cluster's time: 1 or 0. Without it nothing is deleted by age.
@@ -77,6 +69,7 @@ pub const OLDEST_COORDINATED_TRANSACTION: &str = "ottla_transaction_oldest_open_
 
 /// Describes them to the recorder, for `# HELP` lines.
 pub fn describe() {
+    server::metric_names::describe();
     coordinator::metric_names::describe();
     describe_counter!(REQUESTS, "Completed Kafka requests and gRPC Records requests");
     describe_counter!(
@@ -102,18 +95,11 @@ pub fn describe() {
     );
     describe_counter!(RECORDS_IN, "Records accepted from producers");
     describe_counter!(LOGINS, "Client logins by outcome");
-    describe_gauge!(CONNECTIONS, "Kafka connections open on the client ports");
     describe_gauge!(
         CLIENT_MEMORY,
         Unit::Bytes,
         "Memory used by large client requests and responses, out of ottla.client.memory.bytes"
     );
-    describe_gauge!(
-        CERTIFICATE_EXPIRY,
-        Unit::Seconds,
-        "Time until a listener's certificate expires"
-    );
-    describe_gauge!(PLAIN_NODE_CONNECTIONS, "Connections from other nodes without TLS");
     describe_gauge!(
         BROKER_READY,
         "1 if this broker is registered, caught up and unfenced"

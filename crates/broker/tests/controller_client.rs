@@ -4,9 +4,9 @@ mod fake_controller;
 
 use std::time::Duration;
 
-use broker::controller_client::{ControllerClient, ControllerError};
-use broker::producer_ids::ProducerIds;
-use broker::session::ImageStore;
+use broker::control_plane::controller_client::{ControllerClient, ControllerError};
+use broker::control_plane::producer_ids::ProducerIds;
+use broker::control_plane::session::ImageStore;
 use fake_controller::{CreateTopicsScript, FakeController, SOON, broker};
 use metadata::ClusterImage;
 use protocol::grpc::v1::{ControllerReplyHeader, CreateTopicsReply, CreateTopicsRequest, KafkaError};

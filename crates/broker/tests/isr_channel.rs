@@ -2,9 +2,9 @@
 
 mod fake_controller;
 
-use broker::controller_client::ControllerClient;
-use broker::isr_channel::ControllerIsrChannel;
-use broker::session::ImageStore;
+use broker::control_plane::controller_client::ControllerClient;
+use broker::control_plane::isr_channel::ControllerIsrChannel;
+use broker::control_plane::session::ImageStore;
 use fake_controller::{FakeController, SOON, broker};
 use futures::future::join_all;
 use protocol::{

@@ -5,13 +5,13 @@ mod whole_broker;
 
 use std::net::SocketAddr;
 
-use broker::broker::Broker;
-use broker::http::recorder;
+use broker::lifecycle::Broker;
 use fake_controller::{FakeController, SOON};
 use protocol::IncarnationId;
 use protocol::grpc::v1::controller_message::Message;
 use protocol::grpc::v1::node_client::NodeClient;
 use protocol::grpc::v1::{BrokerState, ProbeRequest};
+use server::http::recorder;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::config::{ConnectionLimits, HostPort};
-use broker::http::{Readiness, recorder, router};
-use broker::listener::{
-    ConnectionGate, Http2Windows, KafkaService, Peer, PeerPolicy, Services, SniffedStream, Tls, bind, serve,
-};
 use futures::future::BoxFuture;
 use protocol::BrokerId;
 use security::tls::{ClientAuth, KeyStore, Renewal, TlsSettings, TlsVersion, TrustStore};
+use server::http::{Readiness, recorder, router};
+use server::listener::{
+    ConnectionGate, Http2Windows, KafkaService, Peer, PeerPolicy, Services, SniffedStream, Tls, bind, serve,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, split};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -231,6 +231,8 @@ fn certificates(client: &str) -> (Arc<ServerTls>, Arc<ClientTls>) {
     };
     let trust = || TrustStore::Inline(security::Secret::new(authority.certificate()));
     let settings = TlsSettings {
+        passwords: security::tls::StorePasswords::default(),
+        verify_host_name: true,
         keys: issue("server"),
         trust: Some(trust()),
         client_auth: ClientAuth::Requested,

@@ -5,9 +5,10 @@ mod fake_controller;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::session::{
-    self, ImageConsumer, ImageStore, Introduction, SessionHandle, SessionParts, SessionRefused,
-    SessionStatus, SessionTimings,
+use broker::control_plane::session;
+use broker::control_plane::session::{
+    ImageConsumer, ImageStore, Introduction, SessionHandle, SessionParts, SessionRefused, SessionStatus,
+    SessionTimings,
 };
 use fake_controller::{FakeController, SOON, SessionPeer, broker};
 use futures::future::BoxFuture;

@@ -15,7 +15,7 @@ use protocol::grpc::v1::{
     KafkaError, RemoveVoterRequest,
 };
 use protocol::{BrokerId, DirectoryId, ErrorCode};
-use storage::meta_properties;
+use storage::format::meta_properties;
 use support::seats::{Running, Seat, founded, list};
 use support::{FakeBroker, TIMEOUT, channel};
 use tokio::time::{Instant, sleep, timeout};

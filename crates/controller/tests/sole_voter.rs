@@ -18,7 +18,7 @@ use protocol::grpc::v1::controller_message::Message as ToBroker;
 use protocol::grpc::v1::raft_client::RaftClient;
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use security::scram::{ScramCredential, ScramMechanism};
-use storage::meta_properties;
+use storage::format::meta_properties;
 use support::{FakeBroker, Quorum, SESSION_TIMEOUT, TIMEOUT, channel, cluster_id, hello, raft_settings};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;

@@ -6,7 +6,7 @@
 mod support;
 
 use controller::{RaftStartError, StartError};
-use storage::meta_properties;
+use storage::format::meta_properties;
 use support::TIMEOUT;
 use support::seats::{Seat, format, founded, list};
 use tokio::time::timeout;

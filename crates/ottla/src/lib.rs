@@ -8,7 +8,6 @@
 mod commands;
 mod config;
 mod logging;
-mod printable;
 mod roles;
 
 use std::process::ExitCode;
@@ -31,39 +30,8 @@ pub fn run() -> ExitCode {
     match arguments.command.run() {
         Ok(code) => code,
         Err(error) => {
-            printable::eprint_report(&format!("ottla: {}", sentence(&error)));
+            cli::printable::eprint_report(&format!("ottla: {}", cli::error_message(&error)));
             ExitCode::FAILURE
         }
-    }
-}
-
-/// Joins an error and its causes into one message, skipping causes that an outer error already includes.
-fn sentence(error: &anyhow::Error) -> String {
-    let mut sentence = String::new();
-    for cause in error.chain().map(ToString::to_string) {
-        if sentence.is_empty() {
-            sentence = cause;
-        } else if !sentence.contains(&cause) {
-            sentence.push_str(": ");
-            sentence.push_str(&cause);
-        }
-    }
-    sentence
-}
-
-#[cfg(test)]
-mod tests {
-    use anyhow::anyhow;
-
-    use super::*;
-
-    #[test]
-    fn a_cause_is_said_once() {
-        let told = anyhow!("no space")
-            .context("cannot write x: no space")
-            .context("cannot start");
-        assert_eq!(sentence(&told), "cannot start: cannot write x: no space");
-        let untold = anyhow!("no space").context("cannot write x");
-        assert_eq!(sentence(&untold), "cannot write x: no space");
     }
 }

@@ -7,7 +7,7 @@ use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 
-use crate::printable::printable;
+use cli::printable::printable;
 
 /// Turns logging on for a server. `OTTLA_LOG` takes filter directives such as
 /// `info,controller=debug`.

@@ -17,8 +17,18 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["protocol", "security", "transport", "metadata", "storage"],
     ),
     (
+        "server",
+        &["protocol", "security", "transport", "metadata", "storage"],
+    ),
+    // Its tests take the balancer's reasons from `controller`.
+    (
+        "cli",
+        &["protocol", "security", "transport", "metadata", "controller"],
+    ),
+    (
         "broker",
         &[
+            "server",
             "protocol",
             "security",
             "transport",
@@ -40,6 +50,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinator",
             "controller",
             "broker",
+            "server",
+            "cli",
         ],
     ),
 ];

@@ -5,7 +5,7 @@
 
 use std::{env, fmt::Write, fs, path::Path};
 
-use broker::kafka::api::APIS;
+use broker::api::kafka::api::APIS;
 
 const CONFIGURATION: &str = "\
 # Configuration

@@ -167,7 +167,7 @@ impl Cluster {
 
     /// A greeting that fits the cluster, for the node.
     fn hello_of(&self, at: usize) -> InternalHello {
-        let identity = storage::meta_properties::load(&self.path(&format!("node-{}", NODES[at])));
+        let identity = storage::format::meta_properties::load(&self.path(&format!("node-{}", NODES[at])));
         let identity = identity.unwrap().expect("formatted");
         let local = protocol::hello::LocalNode {
             cluster_id: identity.cluster_id.as_ref(),

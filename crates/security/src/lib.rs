@@ -13,7 +13,9 @@ pub mod quota;
 pub mod sasl;
 pub mod scram;
 mod secret;
+mod security_protocol;
 pub mod tls;
 
 pub use principal::{InvalidMapping, InvalidPrincipal, Principal, PrincipalMapping};
 pub use secret::Secret;
+pub use security_protocol::SecurityProtocol;

@@ -11,7 +11,9 @@ use std::{
 
 use protocol::Offset;
 
-use crate::{error::StorageError, format::FileKind, producer_snapshot::SnapshotError};
+use crate::error::StorageError;
+use crate::format::FileKind;
+use crate::format::producer_snapshot::SnapshotError;
 
 mod batches;
 mod indexes;

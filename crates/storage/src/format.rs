@@ -12,6 +12,14 @@
 //! All integers are big-endian; the twenty digits are the base offset: that of the first record, or,
 //! after compaction, the one the segment was rolled at.
 
+pub mod checkpoint;
+pub mod clean_shutdown;
+pub mod epochs;
+pub mod meta_properties;
+pub mod partition_metadata;
+pub mod producer_snapshot;
+pub(crate) mod properties;
+
 use std::path::{Path, PathBuf};
 
 use protocol::{Offset, ProducerId};

@@ -16,7 +16,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{disk, error::StorageError};
+use crate::error::StorageError;
+use crate::fs::disk;
 
 /// A multiple of the largest folio where pages have [`PAGE_BYTES`].
 const STEP_BYTES: u64 = 4 << 20;

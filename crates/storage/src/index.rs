@@ -8,12 +8,10 @@ use std::{io, path::Path};
 
 use protocol::{Offset, batch::BatchHeader};
 
-use crate::{
-    disk,
-    durable_file::read_if_present,
-    error::StorageError,
-    format::{MAX_RELATIVE, OffsetEntry, TimeEntry},
-};
+use crate::error::StorageError;
+use crate::format::{MAX_RELATIVE, OffsetEntry, TimeEntry};
+use crate::fs::disk;
+use crate::fs::durable_file::read_if_present;
 
 /// The indexes of one segment, in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -46,17 +46,12 @@
 //! only pure state machine here. It validates the appends of idempotent and transactional producers, and tracks open
 //! transactions.
 
-pub mod checkpoint;
-pub mod clean_shutdown;
 mod compaction;
-pub mod descriptors;
-mod disk;
 pub mod dump;
-mod durable_file;
-pub mod epochs;
 mod error;
 mod flush;
 pub mod format;
+pub mod fs;
 mod gradual_removal;
 mod health;
 pub mod hints;
@@ -64,24 +59,19 @@ mod index;
 mod log;
 mod log_config;
 pub mod manager;
-pub mod meta_properties;
 pub mod metric_names;
-mod paced_file;
-pub mod partition_metadata;
-pub mod producer_snapshot;
 pub mod producers;
-mod properties;
 mod recovery;
 mod scan;
 mod segment;
 mod space;
-mod syncfs;
 
-pub use clean_shutdown::boot_id;
 pub use compaction::{CompactionProgress, Dirtiness, FilterError, RemovalBounds, Throttle};
-pub use durable_file::{read_if_present, remove_durably, sync_dir, write_atomically, write_for_owner};
 pub use error::{Damage, StorageError};
 pub use flush::{FlushFailed, FlushListener, Flusher};
+pub use format::clean_shutdown::boot_id;
+pub use fs::durable_file::{read_if_present, remove_durably, sync_dir, write_atomically, write_for_owner};
+pub use fs::paced_file::PacedFile;
 pub use log::{
     AbortedTransaction, AppendError, AppendInfo, AppendOutcome, CachedRead, CommittedRead, CompactError,
     Compacted, CompactionResources, FileRange, LeaderAppend, Log, OpenOptions, ReadOutcome, ReadRequest,
@@ -93,7 +83,6 @@ pub use manager::{
     NamedDirectory, NewLog, OpenError, RemoveStrayError, ReplicaSize, StartupReport, StrayLog, StrayReason,
     WallClock,
 };
-pub use paced_file::PacedFile;
 pub use producers::{
     OpenTransaction, Origin, Permit, ProducerBatch, ProducerEntry, ProducerError, ProducerState,
     SequenceCheck, SequenceError, TransactionError, TransactionGuard, TransactionVerification,

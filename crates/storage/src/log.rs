@@ -57,16 +57,14 @@ pub use timestamps::TimestampedOffset;
 pub use transactions::{AbortedTransaction, CommittedRead};
 
 use self::own_checkpoint::{Bounds, OwnCheckpoint};
-use crate::{
-    disk,
-    epochs::EpochCache,
-    error::StorageError,
-    health::DirectoryHealth,
-    log_config::LogConfig,
-    producers::{ProducerEntry, ProducerState},
-    segment::{LogFiles, Segment},
-    space::{FullDisk, SpaceLevel},
-};
+use crate::error::StorageError;
+use crate::format::epochs::EpochCache;
+use crate::fs::disk;
+use crate::health::DirectoryHealth;
+use crate::log_config::LogConfig;
+use crate::producers::{ProducerEntry, ProducerState};
+use crate::segment::{LogFiles, Segment};
+use crate::space::{FullDisk, SpaceLevel};
 
 /// Segments in the order of their offsets; never empty, the last is the active one.
 type SegmentList = Vec<Arc<Segment>>;

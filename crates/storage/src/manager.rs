@@ -19,12 +19,14 @@ use std::{
 use parking_lot::{Condvar, Mutex, RwLock};
 use protocol::{BrokerEpoch, BrokerId, ClusterId, DirectoryId, TopicName, TopicPartition};
 
-use crate::{
-    checkpoint::PartitionName, clean_shutdown, error::StorageError, flush::Flusher,
-    health::DirectoryChangeNotifier, log::Log, log_config::LogConfig,
-};
+use crate::error::StorageError;
+use crate::flush::Flusher;
+use crate::format::checkpoint::PartitionName;
+use crate::format::clean_shutdown;
+use crate::health::DirectoryChangeNotifier;
+use crate::log::Log;
+use crate::log_config::LogConfig;
 
-mod aside;
 mod background;
 mod claims;
 mod cleaner;
@@ -44,8 +46,8 @@ mod remover;
 mod retry;
 mod room;
 mod startup;
+mod strays;
 
-pub use aside::{RemoveStrayError, StrayLog, StrayReason};
 pub use background::CleanupBounds;
 pub use cleaner::CleanerConfig;
 pub use deletion_clock::{DeletionClock, WallClock};
@@ -54,6 +56,7 @@ pub use error::OpenError;
 pub use moving::NamedDirectory;
 pub use new_logs::NewLog;
 pub use startup::StartupReport;
+pub use strays::{RemoveStrayError, StrayLog, StrayReason};
 
 use background::Background;
 use claims::{ReplicaCopy, offsets_of};

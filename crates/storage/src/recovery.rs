@@ -16,17 +16,15 @@ use protocol::{
     batch::{BatchError, BatchHeader, HEADER_LEN, LENGTH_OVERHEAD, MAGIC, verify_crc},
 };
 
-use crate::{
-    disk,
-    epochs::EpochCache,
-    error::{Damage, StorageError},
-    format::{AbortedEntry, FileKind, MAX_RELATIVE},
-    index::SegmentIndexes,
-    log::loss,
-    producers::ProducerState,
-    scan::{ScanError, Scanner},
-    segment::Segment,
-};
+use crate::error::{Damage, StorageError};
+use crate::format::epochs::EpochCache;
+use crate::format::{AbortedEntry, FileKind, MAX_RELATIVE};
+use crate::fs::disk;
+use crate::index::SegmentIndexes;
+use crate::log::loss;
+use crate::producers::ProducerState;
+use crate::scan::{ScanError, Scanner};
+use crate::segment::Segment;
 
 /// What the recovery of a log found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -29,13 +29,11 @@ pub(crate) use self::replay::close_compacted_transactions;
 use self::shortening::SentBytes;
 use self::summary::Summary;
 pub(crate) use self::summary::summary_base;
-use crate::{
-    disk,
-    error::{Damage, StorageError},
-    format::{AbortedEntry, FileKind},
-    index::SegmentIndexes,
-    scan::{ScanError, Scanner},
-};
+use crate::error::{Damage, StorageError};
+use crate::format::{AbortedEntry, FileKind};
+use crate::fs::disk;
+use crate::index::SegmentIndexes;
+use crate::scan::{ScanError, Scanner};
 
 /// Sealed segments whose files a log keeps open after a read.
 const SEALED_FILES_OPEN: usize = 2;

@@ -20,7 +20,7 @@ use agreement::Agreement;
 
 // Includes only the broker's state machine, because building the rest of its crate would take minutes.
 #[allow(dead_code, reason = "the broker also stamps what it writes")]
-#[path = "../../../crates/broker/src/clock/agreement.rs"]
+#[path = "../../../crates/broker/src/control_plane/clock/agreement.rs"]
 mod agreement;
 
 const DAY: i64 = 24 * 3_600_000;

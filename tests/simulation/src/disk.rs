@@ -7,7 +7,7 @@ use metadata::ClusterImage;
 use protocol::batch::{BatchBuilder, BatchHeader, Batches};
 use protocol::{DirectoryId, LeaderEpoch, Offset, TopicPartition};
 use replication::{EpochLookup, LogPosition, LogView};
-use storage::epochs::EpochCache;
+use storage::format::epochs::EpochCache;
 use storage::producers::ProducerState;
 
 /// One record. Each record is a separate batch.

@@ -15,10 +15,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::internal_topic::{InternalTopic, TopicPlan};
 use super::leadership::{LeadershipCheck, ResponseKind};
-use crate::clock::ClusterClock;
 use crate::config::GroupSettings;
-use crate::controller_client::ControllerClient;
-use crate::session::ImageStore;
+use crate::control_plane::clock::ClusterClock;
+use crate::control_plane::controller_client::ControllerClient;
+use crate::control_plane::session::ImageStore;
 
 /// The dependencies of the group coordinator.
 #[derive(Debug)]

@@ -8,8 +8,8 @@ use protocol::ErrorCode;
 use protocol::grpc::v1::{ConfigEntry, CreateTopicsReply, CreateTopicsRequest, NewTopic};
 use tokio::time::Instant;
 
-use crate::controller_client::ControllerClient;
-use crate::session::ImageStore;
+use crate::control_plane::controller_client::ControllerClient;
+use crate::control_plane::session::ImageStore;
 
 /// How long after startup a broker waits for other brokers before it creates the topic with fewer replicas than
 /// configured. The brokers of a new cluster do not start simultaneously, and the replication factor is not raised

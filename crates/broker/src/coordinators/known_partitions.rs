@@ -11,7 +11,7 @@ use metadata::ClusterImage;
 use protocol::TopicId;
 
 /// Whether `image` has all of `partitions`, and the topics that their leader knows as `topic_ids`.
-pub(super) fn knows_partitions(
+pub(crate) fn knows_partitions(
     image: &ClusterImage,
     partitions: &Partitions,
     topic_ids: &BTreeSet<TopicId>,

@@ -8,8 +8,8 @@ use coordinator::runtime::placement;
 use metadata::ClusterImage;
 use protocol::{BrokerId, ErrorCode, LeaderEpoch};
 
-use crate::controller_client::ControllerClient;
-use crate::session::ImageStore;
+use crate::control_plane::controller_client::ControllerClient;
+use crate::control_plane::session::ImageStore;
 
 /// What a stale response would cost its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,22 +3,18 @@
 
 mod groups;
 mod internal_topic;
-mod joining;
-mod known_partitions;
+pub(crate) mod known_partitions;
 mod leadership;
-mod markers;
 #[cfg(test)]
 pub(crate) mod tests;
-mod transaction_census;
+mod transaction_metrics;
 mod transaction_support;
 mod transaction_views;
-mod transactions;
+pub(crate) mod transactions;
 
 pub use groups::{GroupCoordinator, GroupCoordinatorParts, Located};
 pub(crate) use groups::{coordinator_of, located_in};
-pub(crate) use joining::{JoinTransaction, join, join_here};
-pub(crate) use markers::{end_all_here, write_markers};
-pub(crate) use transaction_census::measure_transactions;
+pub(crate) use transaction_metrics::measure_transactions;
 pub(crate) use transaction_support::transactions_served;
 pub(crate) use transactions::located_in as transaction_located_in;
 pub use transactions::{TransactionCoordinator, TransactionCoordinatorParts};

@@ -18,9 +18,9 @@ use super::GroupCoordinator;
 use super::known_partitions::knows_partitions;
 use super::leadership::{LeadershipCheck, ResponseKind};
 use crate::config::GroupSettings;
-use crate::controller_client::{ControllerClient, ControllerLocator};
-use crate::identity::NodeIdentity;
-use crate::session::{ImageStore, SessionTimings};
+use crate::control_plane::controller_client::{ControllerClient, ControllerLocator};
+use crate::control_plane::identity::NodeIdentity;
+use crate::control_plane::session::{ImageStore, SessionTimings};
 use coordinator::group::{Caller, GroupReply, GroupRequest, VisibleTopics};
 
 const ME: BrokerId = BrokerId(1);

@@ -20,10 +20,10 @@ use tokio_util::sync::CancellationToken;
 use super::groups::Located;
 use super::internal_topic::{InternalTopic, TopicPlan};
 use super::leadership::{LeadershipCheck, ResponseKind};
-use crate::clock::ClusterClock;
 use crate::config::TransactionSettings;
-use crate::controller_client::ControllerClient;
-use crate::session::ImageStore;
+use crate::control_plane::clock::ClusterClock;
+use crate::control_plane::controller_client::ControllerClient;
+use crate::control_plane::session::ImageStore;
 
 /// The timeout for committing a transaction state change. The client then gets a retriable error.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);

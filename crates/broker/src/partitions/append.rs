@@ -10,13 +10,15 @@ use protocol::{
 };
 use replication::{
     Acks, AppendTicket, DiskFullError, Origin, Partition, PartitionAppendError, Permit, ProduceAppend,
+    ReplicaManager,
 };
 
-use crate::{
-    context::BrokerContext,
-    metric_names,
-    records::{RecordError, RecordRules},
-};
+use crate::config::BrokerConfig;
+use crate::control_plane::clock::ClusterClock;
+use crate::metric_names;
+use crate::partitions::settings_cache::SettingsCache;
+use crate::partitions::validation::Validator;
+use crate::partitions::validation::{RecordError, RecordRules};
 
 /// The properties of a produce request that determine which batches are accepted.
 #[derive(Clone, Copy, Debug)]
@@ -108,80 +110,103 @@ impl ValidatedBatch {
     }
 }
 
-/// Validates `batches`, of which there must be one, and queues it. Appends are made in the order in which
-/// these calls end. A transactional batch is refused: see [`judge`].
-pub(crate) async fn begin(
-    broker: &BrokerContext,
-    image: &ClusterImage,
-    topic: &Topic,
-    partition: PartitionIndex,
-    batches: Option<Bytes>,
-    producing: AppendOptions,
-) -> Result<AppendTicket, AppendError> {
-    let judged = judge(broker, image, topic, partition, batches, producing).await?;
-    Ok(judged.append(Permit::Inside))
+/// Validates produced batches and queues them on local replicas.
+#[derive(Debug)]
+pub(crate) struct Appender {
+    config: Arc<BrokerConfig>,
+    replicas: Arc<ReplicaManager>,
+    clock: ClusterClock,
+    topic_settings: SettingsCache,
+    pub(crate) validator: Validator,
 }
 
-/// Validates `batches`, of which there must be one.
-pub(crate) async fn judge(
-    broker: &BrokerContext,
-    image: &ClusterImage,
-    topic: &Topic,
-    partition: PartitionIndex,
-    batches: Option<Bytes>,
-    producing: AppendOptions,
-) -> Result<ValidatedBatch, AppendError> {
-    if topic.name.is_internal() && !producing.internal_topics {
-        let why = format!("Cannot append to internal topic {}", topic.name);
-        return Err(AppendError::new(ErrorCode::InvalidTopicException, why));
+impl Appender {
+    pub(crate) fn new(config: Arc<BrokerConfig>, replicas: Arc<ReplicaManager>, clock: ClusterClock) -> Self {
+        Self {
+            config,
+            replicas,
+            clock,
+            topic_settings: SettingsCache::default(),
+            validator: Validator::new(),
+        }
     }
-    let replica = broker
-        .replicas
-        .partition(TopicPartition::new(topic.id, partition))
-        .map_err(|error| AppendError::new(error, format!("{error}: {}-{partition}", topic.name)))?;
-    // These checks precede record validation: see `check_produce`.
-    replica.check_produce(producing.acks)?;
-    replica.check_room()?;
-    let settings = broker
-        .topic_settings
-        .get(image, &topic.name, &broker.config.node_defaults);
-    let rules = rules(broker, producing, &settings);
-    let Some(batches) = batches.filter(|batches| !batches.is_empty()) else {
-        return Err(AppendError::new(
-            ErrorCode::InvalidRecord,
-            "the request has no record batch for the partition",
-        ));
-    };
-    let bytes = batches.len() as u64;
-    let valid = broker.validator.validate(batches, rules).await?;
-    Ok(ValidatedBatch {
-        replica,
-        append: ProduceAppend {
-            batches: valid.batches,
-            acks: producing.acks,
-            leader_epoch: None,
-            log_append_time: (rules.timestamp_type == TimestampType::LogAppendTime).then_some(rules.now_ms),
-        },
-        bytes,
-        record_count: valid.record_count,
-    })
-}
 
-/// The validation rules for the topic's records.
-fn rules(broker: &BrokerContext, producing: AppendOptions, settings: &TopicSettings) -> RecordRules {
-    let millis = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
-    RecordRules {
-        max_message_bytes: settings.max_message_bytes as usize,
-        compacted: settings.cleanup_policy.compact,
-        timestamp_type: settings.timestamp_type,
-        before_max_ms: settings.timestamp_before_max.map_or(i64::MAX, millis),
-        after_max_ms: millis(settings.timestamp_after_max),
-        compression: settings.compression,
-        compression_level: settings.compression_level,
-        max_decompressed_bytes: settings.max_decompressed_bytes.into(),
-        header_only: broker.config.batch_validation_header_only,
-        zstd: producing.zstd,
-        transactional: producing.transactional,
-        now_ms: broker.clock.stamp_ms(),
+    /// Validates `batches`, of which there must be one, and queues it. Appends are made in the order in which
+    /// these calls end. A transactional batch is refused: see [`Self::validate`].
+    pub(crate) async fn begin(
+        &self,
+        image: &ClusterImage,
+        topic: &Topic,
+        partition: PartitionIndex,
+        batches: Option<Bytes>,
+        producing: AppendOptions,
+    ) -> Result<AppendTicket, AppendError> {
+        let validated = self.validate(image, topic, partition, batches, producing).await?;
+        Ok(validated.append(Permit::Inside))
+    }
+
+    /// Validates `batches`, of which there must be one.
+    pub(crate) async fn validate(
+        &self,
+        image: &ClusterImage,
+        topic: &Topic,
+        partition: PartitionIndex,
+        batches: Option<Bytes>,
+        producing: AppendOptions,
+    ) -> Result<ValidatedBatch, AppendError> {
+        if topic.name.is_internal() && !producing.internal_topics {
+            let why = format!("Cannot append to internal topic {}", topic.name);
+            return Err(AppendError::new(ErrorCode::InvalidTopicException, why));
+        }
+        let replica = self
+            .replicas
+            .partition(TopicPartition::new(topic.id, partition))
+            .map_err(|error| AppendError::new(error, format!("{error}: {}-{partition}", topic.name)))?;
+        // These checks precede record validation: see `check_produce`.
+        replica.check_produce(producing.acks)?;
+        replica.check_room()?;
+        let settings = self
+            .topic_settings
+            .get(image, &topic.name, &self.config.node_defaults);
+        let rules = self.rules(producing, &settings);
+        let Some(batches) = batches.filter(|batches| !batches.is_empty()) else {
+            return Err(AppendError::new(
+                ErrorCode::InvalidRecord,
+                "the request has no record batch for the partition",
+            ));
+        };
+        let bytes = batches.len() as u64;
+        let valid = self.validator.validate(batches, rules).await?;
+        Ok(ValidatedBatch {
+            replica,
+            append: ProduceAppend {
+                batches: valid.batches,
+                acks: producing.acks,
+                leader_epoch: None,
+                log_append_time: (rules.timestamp_type == TimestampType::LogAppendTime)
+                    .then_some(rules.now_ms),
+            },
+            bytes,
+            record_count: valid.record_count,
+        })
+    }
+
+    /// The validation rules for the topic's records.
+    fn rules(&self, producing: AppendOptions, settings: &TopicSettings) -> RecordRules {
+        let millis = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
+        RecordRules {
+            max_message_bytes: settings.max_message_bytes as usize,
+            compacted: settings.cleanup_policy.compact,
+            timestamp_type: settings.timestamp_type,
+            before_max_ms: settings.timestamp_before_max.map_or(i64::MAX, millis),
+            after_max_ms: millis(settings.timestamp_after_max),
+            compression: settings.compression,
+            compression_level: settings.compression_level,
+            max_decompressed_bytes: settings.max_decompressed_bytes.into(),
+            header_only: self.config.batch_validation_header_only,
+            zstd: producing.zstd,
+            transactional: producing.transactional,
+            now_ms: self.clock.stamp_ms(),
+        }
     }
 }

@@ -3,3 +3,4 @@
 pub(crate) mod append;
 pub(crate) mod read;
 pub(crate) mod settings_cache;
+pub mod validation;

@@ -11,7 +11,7 @@ use replication::{FetchRead, FetchedRecords, Isolation, Partition, ProgressListe
 use storage::{Records, Transfer};
 use tokio::{sync::Notify, time::Instant};
 
-use crate::client_memory::{ClientMemory, Held, PAGE, SMALLEST_ANSWER};
+use crate::clients::memory::{ClientMemory, Held, PAGE, SMALLEST_ANSWER};
 use crate::metric_names;
 
 /// The maximum response size, regardless of the consumer's limit. One batch may exceed it.

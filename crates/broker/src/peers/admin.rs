@@ -21,7 +21,7 @@ use tonic::{Request, Status};
 use transport::Dialer;
 
 use super::Peers;
-use crate::identity::NodeIdentity;
+use crate::control_plane::identity::NodeIdentity;
 
 /// The gRPC metadata key for the calling broker's hello message.
 const HELLO: &str = "ottla-hello-bin";

@@ -12,9 +12,9 @@ use tonic::Status;
 use tonic::transport::Channel;
 use transport::Dialer;
 
-use crate::identity::NodeIdentity;
-use crate::listener::Http2Windows;
-use crate::session::ImageStore;
+use crate::control_plane::identity::NodeIdentity;
+use crate::control_plane::session::ImageStore;
+use server::listener::Http2Windows;
 
 /// The maximum response size. A read returns at least one whole batch, and `max.message.bytes` may allow a batch as
 /// large as a 100 MiB produce request.
@@ -26,8 +26,8 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The connections to other brokers. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
-    pub(super) identity: Arc<NodeIdentity>,
-    pub(super) images: ImageStore,
+    pub(crate) identity: Arc<NodeIdentity>,
+    pub(crate) images: ImageStore,
     /// Each broker's channel, with the address that it was opened for.
     channels: Arc<Mutex<HashMap<BrokerId, (String, Channel)>>>,
 }

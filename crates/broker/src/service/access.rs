@@ -12,8 +12,8 @@ use protocol::{BrokerId, ErrorCode};
 use security::acl::{Authorizer, CLUSTER, Client, Operation, Resource, ResourceType};
 
 use super::MissingRight;
-use super::caller::{Caller, Identity};
-use super::topic_ref::TopicRef;
+use super::topics::topic_ref::TopicRef;
+use crate::clients::caller::{Caller, Identity};
 use crate::context::BrokerContext;
 
 /// The `tracing` target of the audit log, with one line per denial or change. It is separate so that it can have its
@@ -363,7 +363,7 @@ impl<'a> Nodes<'a> {
 impl View {
     /// A view of a test image without an authorizer.
     pub(crate) fn open(image: ClusterImage) -> Self {
-        let connection = super::ClientConnection {
+        let connection = crate::clients::caller::ClientConnection {
             listener: Arc::from("PLAINTEXT"),
             address: ([127, 0, 0, 1], 1).into(),
             identity: Identity::Client(security::Principal::anonymous()),
@@ -371,7 +371,7 @@ impl View {
         let caller = Caller {
             connection: Arc::new(connection),
             client_id: kafka_protocol::protocol::StrBytes::default(),
-            hasty: super::QuotaViolationPolicy::Refused,
+            hasty: crate::clients::caller::QuotaViolationPolicy::Refused,
         };
         let judge = CallerAuthorizer {
             authorizer: None,

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::config::{ControllerVoter, HostPort};
-use broker::controller_client::ControllerLocator;
-use broker::identity::NodeIdentity;
+use broker::control_plane::controller_client::ControllerLocator;
+use broker::control_plane::identity::NodeIdentity;
 use parking_lot::Mutex;
 use protocol::grpc::v1::broker_session_server::{BrokerSession, BrokerSessionServer};
 use protocol::grpc::v1::controller_server::{Controller, ControllerServer};

@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use broker::broker::Broker;
 use broker::config::{BrokerConfig, HostPort, ListenerConfig, SecurityProtocol};
-use broker::http::recorder;
+use broker::lifecycle::Broker;
 use metadata::{Endpoint, access};
 use protocol::IncarnationId;
 use protocol::grpc::v1::MetadataRecord;
 use security::sasl::{Mechanism, SaslSettings};
 use security::scram::{ScramCredential, ScramMechanism};
+use server::http::recorder;
 use tempfile::TempDir;
 
 use crate::client::Client;

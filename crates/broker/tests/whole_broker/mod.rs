@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use broker::broker::Broker;
+use broker::config::ConsoleSettings;
 use broker::config::{BrokerConfig, ConnectionLimits, HostPort, ListenerConfig, SecurityProtocol};
-use broker::http::ConsoleSettings;
+use broker::lifecycle::Broker;
 use metadata::Endpoint;
 use metadata::configs::NodeDefaults;
 use protocol::grpc::v1::controller_message::Message;

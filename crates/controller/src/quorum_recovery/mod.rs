@@ -22,7 +22,8 @@ use std::sync::Arc;
 use metadata::{ClusterImage, MetadataPosition, with_epochs_of};
 use protocol::hello::LocalNode;
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
-use storage::meta_properties::{self, MetaProperties, MetaPropertiesError};
+use storage::format::meta_properties;
+use storage::format::meta_properties::{MetaProperties, MetaPropertiesError};
 use transport::Dialer;
 
 use self::activation::PendingRecovery;

@@ -26,7 +26,7 @@ use protocol::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, IncarnationId, LOWEST_INTERNAL_VERSION, LeaderEpoch,
     Offset,
 };
-use storage::meta_properties;
+use storage::format::meta_properties;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};

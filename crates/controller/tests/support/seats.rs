@@ -6,7 +6,7 @@ use std::path::Path;
 use controller::{Controller, ControllerConfig, ControllerHandle, RaftSettings, StartError};
 use metadata::configs::NodeDefaults;
 use protocol::{BrokerId, DirectoryId, IncarnationId};
-use storage::meta_properties;
+use storage::format::meta_properties;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;

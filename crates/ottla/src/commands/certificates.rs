@@ -14,7 +14,7 @@ use protocol::BrokerId;
 use security::Secret;
 use transport::{Authority, Certificate, Holder};
 
-use crate::printable::print_line;
+use cli::printable::print_line;
 
 /// The file name of the CA's certificate, for `ssl.truststore.location`.
 pub(super) const AUTHORITY: &str = "ca.pem";

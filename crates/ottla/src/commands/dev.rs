@@ -4,14 +4,14 @@ use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Context;
 use protocol::{ClusterId, DirectoryId};
-use storage::meta_properties;
+use storage::format::meta_properties;
 
 use super::format::directories;
-use crate::printable::eprint_line;
 use crate::{
     config::{Layers, NodeConfig},
     logging, roles,
 };
+use cli::printable::eprint_line;
 
 /// Run a whole cluster in one process, without any configuration.
 #[derive(Debug, clap::Args)]

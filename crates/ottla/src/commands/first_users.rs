@@ -9,8 +9,8 @@ use controller::first_credentials::FirstCredentials;
 use security::Secret;
 use security::scram::{ITERATIONS, ScramCredential, ScramMechanism};
 
-use super::passwords;
-use crate::printable::eprint_line;
+use cli::passwords;
+use cli::printable::eprint_line;
 
 /// One user with a credential.
 #[derive(Debug, PartialEq)]

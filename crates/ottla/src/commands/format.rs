@@ -4,11 +4,11 @@ use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::{Context, bail, ensure};
 use protocol::{ClusterId, DirectoryId};
-use storage::meta_properties;
+use storage::format::meta_properties;
 
 use super::first_users::{self, FirstUsers};
 use crate::config::{Layers, NodeConfig};
-use crate::printable::print_line;
+use cli::printable::print_line;
 
 /// Write the identity of a cluster and a node into its log directories, once, before the first start.
 #[derive(Debug, clap::Args)]

@@ -15,13 +15,14 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use controller::first_credentials;
 use protocol::{BrokerId, ClusterId, DirectoryId};
-use storage::meta_properties::{self, MetaProperties};
+use storage::format::meta_properties;
+use storage::format::meta_properties::MetaProperties;
 
 use super::{
     certificates,
     first_users::{self, FirstUsers},
 };
-use crate::printable::{eprint_line, print_line};
+use cli::printable::{eprint_line, print_line};
 
 /// Format the directories of all controllers of a new cluster, once.
 ///

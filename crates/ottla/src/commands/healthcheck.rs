@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::Context;
 
-use crate::printable::print_line;
+use cli::printable::print_line;
 
 /// The retry interval of `--wait`.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);

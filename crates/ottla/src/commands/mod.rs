@@ -1,9 +1,9 @@
 //! The command line, one file per command.
 
-mod admin;
+#[cfg(test)]
+mod advice_tests;
 mod certificates;
 mod completions;
-mod data;
 mod dev;
 mod dump_log;
 mod first_users;
@@ -13,14 +13,18 @@ mod healthcheck;
 #[cfg(test)]
 mod help_tests;
 mod man_pages;
-mod passwords;
+mod quorum;
+mod quorum_recover;
 mod server;
 
 use std::process::ExitCode;
 
+use cli::admin;
+#[cfg(feature = "librdkafka")]
+use cli::data;
 use protocol::ClusterId;
 
-use crate::printable::print_line;
+use cli::printable::print_line;
 
 /// The subcommands of `ottla`.
 #[derive(Debug, clap::Subcommand)]
@@ -74,7 +78,7 @@ pub(crate) enum Command {
     /// Show and change the cluster's finalized feature levels.
     Features(admin::Features),
     /// Show the controllers, and add, remove and replace them while the cluster runs.
-    Quorum(admin::Quorum),
+    Quorum(quorum::Quorum),
     /// Elect the leaders of partitions.
     Leaders(admin::Leaders),
     /// Reassign partitions, show reassignment progress, and recover offline partitions.
@@ -129,7 +133,9 @@ impl Command {
             Self::Leaders(command) => command.run(),
             Self::Partitions(command) => command.run(),
             Self::Balance(command) => command.run(),
+            #[cfg(feature = "librdkafka")]
             Self::Produce(command) => command.run(),
+            #[cfg(feature = "librdkafka")]
             Self::Consume(command) => command.run(),
             Self::DumpLog(command) => command.run(),
             Self::Healthcheck(command) => command.run(),

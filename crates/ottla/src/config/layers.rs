@@ -22,7 +22,8 @@ use metadata::{
 };
 use security::Secret;
 
-use super::{providers, unapplied};
+use super::unapplied;
+use cli::providers;
 
 /// Environment variables that are not configuration keys.
 const RESERVED: [&str; 5] = [

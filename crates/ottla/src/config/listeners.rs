@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, bail};
 use broker::config::{HostPort, SecurityProtocol};
+use cli::address::parse_address;
 
 /// One entry of `listeners` or `advertised.listeners`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,21 +28,6 @@ pub(crate) fn parse_list(key: &str, text: &str) -> anyhow::Result<Vec<Listener>>
         listeners.push(Listener { name, address });
     }
     Ok(listeners)
-}
-
-/// Reads `host:port` or `[v6]:port`; the host may be empty.
-pub(crate) fn parse_address(text: &str) -> anyhow::Result<HostPort> {
-    let Some((host, port)) = text.rsplit_once(':') else {
-        bail!("{text:?} has no port: expected host:port");
-    };
-    let port = port
-        .parse()
-        .with_context(|| format!("{port:?} is not a port: expected 0 to 65535"))?;
-    let host = host
-        .strip_prefix('[')
-        .and_then(|host| host.strip_suffix(']'))
-        .unwrap_or(host);
-    Ok(HostPort::new(host, port))
 }
 
 /// How each listener protects its connections.

@@ -7,7 +7,8 @@ use broker::config::{
     BrokerConfig, ConnectionLimits, ConsumerGroupSettings, ControllerVoter, GroupSettings, HostPort,
     JoinBackoff, ReplicaSelector, TransactionSettings,
 };
-use broker::http::{ConsoleAccess, ConsoleSettings};
+use broker::config::{ConsoleAccess, ConsoleSettings};
+use cli::address::parse_address;
 use coordinator::group::{AssignorKind, MigrationPolicy};
 use metadata::Endpoint;
 use metadata::configs::{NodeDefaults, list_items};
@@ -17,7 +18,7 @@ use transport::NodeTls;
 
 use super::{
     Properties,
-    listeners::{Listener, ProtocolMap, parse_address, parse_list},
+    listeners::{Listener, ProtocolMap, parse_list},
     own_host::own_host,
     reader::Reader,
     security::{authorizer, client_listener, node_tls},

@@ -3,12 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use broker::{
-    config::ControllerVoter,
-    controller_client::{ControllerClient, ControllerError, ControllerLocator},
-    identity::NodeIdentity,
-    session::ImageStore,
-};
+use broker::config::ControllerVoter;
+use broker::control_plane::controller_client::{ControllerClient, ControllerError, ControllerLocator};
+use broker::control_plane::identity::NodeIdentity;
+use broker::control_plane::session::ImageStore;
 use controller::ControllerHandle;
 use protocol::{
     ErrorCode,

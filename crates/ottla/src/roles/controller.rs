@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use broker::{
-    config::ConnectionLimits,
-    http::{self, Readiness},
-    listener::{self, ConnectionGate, Http2Windows, PeerPolicy, Services, Tls},
-};
+use broker::config::ConnectionLimits;
 use controller::{Controller, ControllerConfig, ControllerHandle, RaftSettings};
 use metadata::configs::{NodeDefaults, node_default};
 use metrics_exporter_prometheus::PrometheusHandle;
 use protocol::IncarnationId;
+use server::http::Readiness;
+use server::listener::{ConnectionGate, Http2Windows, PeerPolicy, Services, Tls};
+use server::{http, listener};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use transport::NodeTls;

@@ -5,13 +5,15 @@ mod auto_join;
 mod controller;
 mod descriptor_table;
 mod quorum_watch;
-pub(crate) mod signals;
 
 use std::process::ExitCode;
 
 use anyhow::Context;
-use broker::{broker::Broker, config::BrokerConfig, http, listener::keep_certificate};
+use broker::config::BrokerConfig;
+use broker::lifecycle::Broker;
 use protocol::IncarnationId;
+use server::http;
+use server::listener::keep_certificate;
 use tokio_util::sync::CancellationToken;
 use transport::NodeTls;
 
@@ -30,8 +32,8 @@ pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
     for variable in &node.properties.strange_variables {
         tracing::warn!(variable, "this environment variable matches no configuration key");
     }
-    let descriptors = storage::descriptors::raise_limit();
-    if let Some(warning) = storage::descriptors::low_limit_warning(descriptors, EXPECTED_PARTITIONS) {
+    let descriptors = storage::fs::descriptors::raise_limit();
+    if let Some(warning) = storage::fs::descriptors::low_limit_warning(descriptors, EXPECTED_PARTITIONS) {
         tracing::warn!("{warning}");
     }
     descriptor_table::reserve(descriptors);
@@ -50,7 +52,7 @@ async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {
     let recorder = http::recorder();
     let metrics = recorder.handle();
     metrics::set_global_recorder(recorder).map_err(|error| anyhow::anyhow!("{error}"))?;
-    let ending = signals::watch()?;
+    let ending = cli::signals::watch()?;
     let incarnation = IncarnationId::random();
 
     let node_tls = match &node.node_tls {

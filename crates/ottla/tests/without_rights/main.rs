@@ -166,7 +166,7 @@ fn who_may_do_nothing_learns_nothing() {
     let mut failures = Vec::new();
     for api in admin.call(4, &versions).api_keys {
         // A judge has more than is asked of it here.
-        let Some(served) = broker::kafka::api::find(api.api_key) else {
+        let Some(served) = broker::api::kafka::api::find(api.api_key) else {
             continue;
         };
         let key = served.key;

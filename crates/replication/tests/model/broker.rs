@@ -10,7 +10,7 @@ use replication::{
     AlterIsr, AlteredPartition, Assignment, BrokerLookup, Effects, EpochLookup, EventContext, FetchVerdict,
     FollowerFetch, LogPosition, LogView, Now, PartitionState, Transition,
 };
-use storage::epochs::EpochCache;
+use storage::format::epochs::EpochCache;
 
 use crate::world::Fault;
 

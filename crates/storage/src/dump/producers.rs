@@ -3,10 +3,8 @@
 use std::{fs, io::Write, path::Path};
 
 use super::{DumpError, DumpSummary};
-use crate::{
-    error::StorageError,
-    producer_snapshot::{SnapshotEntry, decode},
-};
+use crate::error::StorageError;
+use crate::format::producer_snapshot::{SnapshotEntry, decode};
 
 pub(super) fn dump(path: &Path, out: &mut dyn Write) -> Result<DumpSummary, DumpError> {
     let bytes = fs::read(path).map_err(StorageError::io("read", path))?;

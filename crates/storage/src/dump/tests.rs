@@ -10,13 +10,10 @@ use protocol::{
 };
 
 use super::*;
-use crate::{
-    format::AbortedEntry,
-    log::{LeaderAppend, Log, OpenOptions},
-    log_config::LogConfig,
-    producer_snapshot,
-    producers::{Origin, Permit},
-};
+use crate::format::{AbortedEntry, producer_snapshot};
+use crate::log::{LeaderAppend, Log, OpenOptions};
+use crate::log_config::LogConfig;
+use crate::producers::{Origin, Permit};
 
 const T0: i64 = 1_700_000_000_000;
 

@@ -5,12 +5,10 @@ use std::{cell::RefCell, fs, io, rc::Rc};
 use protocol::Offset;
 
 use super::*;
-use crate::{
-    LogConfig, ReadRequest,
-    disk::faults,
-    format::FileKind,
-    test_support::{TestLog, batch, lead, small},
-};
+use crate::format::FileKind;
+use crate::fs::disk::faults;
+use crate::test_support::{TestLog, batch, lead, small};
+use crate::{LogConfig, ReadRequest};
 
 /// Of a file that is large.
 pub(crate) const LEN: u64 = 2 * STEP_BYTES + 7;

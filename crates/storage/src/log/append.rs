@@ -13,11 +13,11 @@ use protocol::{
 };
 
 use super::{Log, Writer};
-use crate::{
-    disk,
-    error::StorageError,
-    format::FileKind,
-    producers::{Origin, ProducerError, ProducerState, SequenceCheck, SequenceError, TransactionError},
+use crate::error::StorageError;
+use crate::format::FileKind;
+use crate::fs::disk;
+use crate::producers::{
+    Origin, ProducerError, ProducerState, SequenceCheck, SequenceError, TransactionError,
 };
 
 /// The length of the batch prefix with the fields that the leader assigns: base offset and leader epoch.

@@ -17,12 +17,10 @@ use protocol::{LeaderEpoch, Offset, ProducerId};
 use rustix::io::Errno;
 
 use super::{Log, OpenOptions};
-use crate::{
-    AppendError, LogConfig, StorageError,
-    disk::faults,
-    format::FileKind,
-    test_support::{TestLog, batch, lead, read_all, sequenced, small, synced_below, try_lead},
-};
+use crate::format::FileKind;
+use crate::fs::disk::faults;
+use crate::test_support::{TestLog, batch, lead, read_all, sequenced, small, synced_below, try_lead};
+use crate::{AppendError, LogConfig, StorageError};
 
 /// The directory of a log as a crash would leave it, and where that happened.
 pub(super) struct Image {
@@ -599,7 +597,7 @@ fn recovery_does_not_replace_the_snapshot_at_the_start_of_the_log() {
     log.advance_log_start(Offset(1)).expect("advance");
     let dir = log.dir();
     drop(log);
-    let snapshot = crate::producer_snapshot::snapshot_path(&dir, Offset(1));
+    let snapshot = crate::format::producer_snapshot::snapshot_path(&dir, Offset(1));
     let synced = fs::File::open(&snapshot).expect("written at the roll");
     let (log, _) = Log::open(&dir, small(), synced_below(1)).expect("opens");
     assert!(log.producer(ProducerId(1)).is_some());

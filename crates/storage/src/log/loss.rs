@@ -6,7 +6,9 @@
 use std::{path::Path, sync::atomic::Ordering};
 
 use super::Log;
-use crate::{disk, error::StorageError, format::LOSS_FILE};
+use crate::error::StorageError;
+use crate::format::LOSS_FILE;
+use crate::fs::disk;
 
 /// Marks the log in `dir`.
 pub(crate) fn note(dir: &Path) -> Result<(), StorageError> {

@@ -16,19 +16,16 @@ use protocol::Offset;
 use super::{
     Log, SegmentList, Writer, compact, loss, own_checkpoint::OwnCheckpoint, sync_failure::SyncFailure,
 };
-use crate::{
-    disk,
-    durable_file::read_if_present,
-    epochs::EpochCache,
-    error::StorageError,
-    format::{DELETED_SUFFIX, EPOCH_CHECKPOINT_FILE, FileKind, TEMP_SUFFIX},
-    log_config::LogConfig,
-    producer_snapshot,
-    producers::ProducerState,
-    recovery::{Recovery, RecoveryReport, Tail},
-    scan::Scanner,
-    segment::{LogFiles, Segment, close_compacted_transactions, summary_base},
-};
+use crate::error::StorageError;
+use crate::format::epochs::EpochCache;
+use crate::format::{DELETED_SUFFIX, EPOCH_CHECKPOINT_FILE, FileKind, TEMP_SUFFIX, producer_snapshot};
+use crate::fs::disk;
+use crate::fs::durable_file::read_if_present;
+use crate::log_config::LogConfig;
+use crate::producers::ProducerState;
+use crate::recovery::{Recovery, RecoveryReport, Tail};
+use crate::scan::Scanner;
+use crate::segment::{LogFiles, Segment, close_compacted_transactions, summary_base};
 
 /// The options for opening a log, mostly from its log directory's checkpoint files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

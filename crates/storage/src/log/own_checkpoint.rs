@@ -27,7 +27,10 @@ use parking_lot::Mutex;
 use protocol::Offset;
 
 use super::open::OpenOptions;
-use crate::{disk, durable_file::read_if_present, error::StorageError, format::OWN_CHECKPOINT_FILE};
+use crate::error::StorageError;
+use crate::format::OWN_CHECKPOINT_FILE;
+use crate::fs::disk;
+use crate::fs::durable_file::read_if_present;
 
 /// The only version of the file.
 const VERSION: &str = "0";

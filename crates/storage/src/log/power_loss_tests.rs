@@ -5,14 +5,12 @@ use std::{cell::RefCell, fs, path::Path, rc::Rc};
 use protocol::{Offset, ProducerId};
 
 use super::{Log, OpenOptions, crash_tests::copy};
-use crate::{
-    AppendOutcome,
-    disk::{
-        faults,
-        power_loss::{Journal, Order},
-    },
-    format::{FileKind, SYNC_FAILURE_FILE},
-    test_support::{TestLog, batch, lead, read_all, sequenced, small, synced_below, try_lead, try_read},
+use crate::AppendOutcome;
+use crate::format::{FileKind, SYNC_FAILURE_FILE};
+use crate::fs::disk::faults;
+use crate::fs::disk::power_loss::{Journal, Order};
+use crate::test_support::{
+    TestLog, batch, lead, read_all, sequenced, small, synced_below, try_lead, try_read,
 };
 
 /// Of the segments that retention deletes a power loss may bring back an old one, and none up to the log's end:

@@ -26,14 +26,12 @@ use parking_lot::MutexGuard;
 use protocol::Offset;
 
 use super::{Log, SegmentList, Writer};
-use crate::{
-    disk,
-    error::StorageError,
-    format::{DELETED_SUFFIX, FileKind},
-    gradual_removal, producer_snapshot,
-    scan::Scanner,
-    segment::Segment,
-};
+use crate::error::StorageError;
+use crate::format::{DELETED_SUFFIX, FileKind, producer_snapshot};
+use crate::fs::disk;
+use crate::gradual_removal;
+use crate::scan::Scanner;
+use crate::segment::Segment;
 
 /// A renamed file that waits for its removal.
 #[derive(Debug)]

@@ -6,12 +6,10 @@ use protocol::{Offset, batch::BatchHeader};
 use rustix::fs::FallocateFlags;
 
 use super::{Bounds, Log, Writer};
-use crate::{
-    disk,
-    error::StorageError,
-    format::{FileKind, MAX_RELATIVE},
-    segment::Segment,
-};
+use crate::error::StorageError;
+use crate::format::{FileKind, MAX_RELATIVE};
+use crate::fs::disk;
+use crate::segment::Segment;
 
 /// Segments smaller than this get no space reserved: an idle partition costs one block.
 const RESERVE_FROM: u64 = 64 * 1024;

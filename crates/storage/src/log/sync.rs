@@ -5,12 +5,10 @@ use std::{fs::File, path::Path, sync::Arc, sync::atomic::Ordering};
 use protocol::Offset;
 
 use super::{Log, Writer};
-use crate::{
-    disk,
-    error::StorageError,
-    format::{EPOCH_CHECKPOINT_FILE, FileKind},
-    segment::Segment,
-};
+use crate::error::StorageError;
+use crate::format::{EPOCH_CHECKPOINT_FILE, FileKind};
+use crate::fs::disk;
+use crate::segment::Segment;
 
 /// What one flush has to sync, as of the moment it began.
 #[derive(Debug)]

@@ -9,7 +9,10 @@ use std::path::Path;
 use protocol::Offset;
 
 use super::open::OpenOptions;
-use crate::{disk, durable_file::read_if_present, error::StorageError, format::SYNC_FAILURE_FILE};
+use crate::error::StorageError;
+use crate::format::SYNC_FAILURE_FILE;
+use crate::fs::disk;
+use crate::fs::durable_file::read_if_present;
 
 /// A sync has failed, and everything from this offset on may not be on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

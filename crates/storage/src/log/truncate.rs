@@ -5,15 +5,12 @@ use std::sync::{Arc, atomic::Ordering};
 use protocol::Offset;
 
 use super::{Bounds, Log, SegmentList, Writer};
-use crate::{
-    disk,
-    error::StorageError,
-    format::FileKind,
-    producer_snapshot,
-    producers::ProducerState,
-    scan::Scanner,
-    segment::{Segment, close_compacted_transactions},
-};
+use crate::error::StorageError;
+use crate::format::{FileKind, producer_snapshot};
+use crate::fs::disk;
+use crate::producers::ProducerState;
+use crate::scan::Scanner;
+use crate::segment::{Segment, close_compacted_transactions};
 
 impl Log {
     /// Removes every batch that holds `offset` or a later one, and forgets the epochs that began there.

@@ -10,11 +10,14 @@ use std::{path::PathBuf, sync::Arc};
 
 use protocol::{DirectoryId, Offset, TopicPartition};
 
-use super::{
-    HostedLog, LogManager, Offline, Replicas, aside::StrayReason, delete::Disposal,
-    directory::PartitionOffsets,
-};
-use crate::{checkpoint::PartitionName, error::StorageError, log::Log, log_config::LogConfig};
+use super::delete::Disposal;
+use super::directory::PartitionOffsets;
+use super::strays::StrayReason;
+use super::{HostedLog, LogManager, Offline, Replicas};
+use crate::error::StorageError;
+use crate::format::checkpoint::PartitionName;
+use crate::log::Log;
+use crate::log_config::LogConfig;
 
 /// One directory's copy of a replica: the open log, or the reason why it failed to open.
 #[derive(Clone, Debug)]

@@ -8,11 +8,9 @@ use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
 use protocol::{Offset, PartitionIndex, TopicName};
 
-use crate::{
-    checkpoint::{PartitionName, decode_lines, encode_lines},
-    durable_file::{read_if_present, remove_durably, write_atomically},
-    log::Log,
-};
+use crate::format::checkpoint::{PartitionName, decode_lines, encode_lines};
+use crate::fs::durable_file::{read_if_present, remove_durably, write_atomically};
+use crate::log::Log;
 
 /// In a log directory: a line for each partition, with base offset and bytes of each of its segments.
 const FILE: &str = "closed-segments";

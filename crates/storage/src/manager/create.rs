@@ -4,22 +4,17 @@ use std::{fs, sync::Arc};
 
 use protocol::{DirectoryId, Offset, TopicName, TopicPartition};
 
-use super::{
-    HostedLog, LogManager, NewLog, Offline,
-    aside::{StrayReason, note_reason},
-    closed_segments,
-    delete::Disposal,
-    deletion_clock::wall_clock_ms,
-    directory::PartitionOffsets,
-    names::{Suffix, suffixed_dir},
-};
-use crate::{
-    checkpoint::PartitionName,
-    error::StorageError,
-    log::{Log, OpenOptions},
-    log_config::LogConfig,
-    partition_metadata,
-};
+use super::delete::Disposal;
+use super::deletion_clock::wall_clock_ms;
+use super::directory::PartitionOffsets;
+use super::names::{Suffix, suffixed_dir};
+use super::strays::{StrayReason, note_reason};
+use super::{HostedLog, LogManager, NewLog, Offline, closed_segments};
+use crate::error::StorageError;
+use crate::format::checkpoint::PartitionName;
+use crate::format::partition_metadata;
+use crate::log::{Log, OpenOptions};
+use crate::log_config::LogConfig;
 
 /// The result of looking for an existing replica.
 pub(super) enum ReplicaLookup {

@@ -4,13 +4,12 @@ use std::{fs, io};
 
 use protocol::TopicPartition;
 
-use super::{
-    HostedLog, LogManager, Monotonic, Offline,
-    aside::{StrayReason, note_reason},
-    claims::{ReplicaCopy, offsets_of},
-    names::{Suffix, suffixed_dir},
-};
-use crate::{checkpoint::PartitionName, error::StorageError};
+use super::claims::{ReplicaCopy, offsets_of};
+use super::names::{Suffix, suffixed_dir};
+use super::strays::{StrayReason, note_reason};
+use super::{HostedLog, LogManager, Monotonic, Offline};
+use crate::error::StorageError;
+use crate::format::checkpoint::PartitionName;
 
 /// What happens to a replica that is taken out of service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

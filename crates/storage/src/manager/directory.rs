@@ -18,22 +18,20 @@ use super::{
     OpenError,
     names::{self, Entry, Suffix},
 };
-use crate::{
-    checkpoint::{
-        CLEANER_OFFSETS, CheckpointError, LOG_START_OFFSETS, OffsetsByPartition, PartitionName,
-        RECOVERY_POINTS, TOPIC_IDS, TopicIdsByPartition, read_offsets, read_topic_ids, write_by_partition,
-    },
-    clean_shutdown::{
-        CleanShutdown, forget_last_boot, read_last_boot, read_last_epoch, same_boot, take_marker,
-        write_last_boot, write_last_epoch,
-    },
-    disk,
-    durable_file::sync_dir,
-    error::StorageError,
-    health::{DirectoryChangeNotifier, DirectoryHealth},
-    meta_properties::{self, MetaProperties},
-    partition_metadata, syncfs,
+use crate::error::StorageError;
+use crate::format::checkpoint::{
+    CLEANER_OFFSETS, CheckpointError, LOG_START_OFFSETS, OffsetsByPartition, PartitionName, RECOVERY_POINTS,
+    TOPIC_IDS, TopicIdsByPartition, read_offsets, read_topic_ids, write_by_partition,
 };
+use crate::format::clean_shutdown::{
+    CleanShutdown, forget_last_boot, read_last_boot, read_last_epoch, same_boot, take_marker,
+    write_last_boot, write_last_epoch,
+};
+use crate::format::meta_properties::MetaProperties;
+use crate::format::{meta_properties, partition_metadata};
+use crate::fs::durable_file::sync_dir;
+use crate::fs::{disk, syncfs};
+use crate::health::{DirectoryChangeNotifier, DirectoryHealth};
 
 const LOCK_FILE: &str = ".lock";
 /// Entries that an empty directory may contain. File systems and interrupted formatting create them.

@@ -4,7 +4,8 @@ use std::{io, path::PathBuf};
 
 use protocol::DirectoryId;
 
-use crate::{error::StorageError, meta_properties::MetaPropertiesError};
+use crate::error::StorageError;
+use crate::format::meta_properties::MetaPropertiesError;
 
 /// The error of [`LogManager::open`](super::LogManager::open).
 #[derive(Debug, thiserror::Error)]

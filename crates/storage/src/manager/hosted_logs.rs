@@ -8,7 +8,7 @@ use std::{
 use protocol::{PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use super::HostedLog;
-use crate::checkpoint::PartitionName;
+use crate::format::checkpoint::PartitionName;
 
 /// A map of the open logs, with indexes so that creating a log can look up names and directory usage without scanning
 /// all logs.

@@ -11,7 +11,8 @@ use super::{
     claims::ReplicaCopy,
     directory::{CheckpointedOffsets, DataDirectory, Listing},
 };
-use crate::{checkpoint::PartitionName, error::StorageError};
+use crate::error::StorageError;
+use crate::format::checkpoint::PartitionName;
 
 impl DataDirectory {
     /// Records the partitions that are in the checkpoint files but not in `listing`.

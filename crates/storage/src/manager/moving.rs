@@ -13,22 +13,18 @@ use std::{collections::HashMap, fs, path::Path, sync::Arc};
 use parking_lot::Mutex;
 use protocol::{DirectoryId, Offset, PartitionIndex, TopicName, TopicPartition};
 
-use super::{
-    HostedLog, LogManager, Monotonic,
-    aside::{StrayReason, forget_reason, note_reason},
-    claims::offsets_of,
-    delete::Disposal,
-    deletion_clock::wall_clock_ms,
-    describe::absolute,
-    names::{Suffix, may_have_future, suffixed_dir},
-};
-use crate::{
-    checkpoint::PartitionName,
-    disk,
-    error::StorageError,
-    log::{Log, OpenOptions},
-    partition_metadata,
-};
+use super::claims::offsets_of;
+use super::delete::Disposal;
+use super::deletion_clock::wall_clock_ms;
+use super::describe::absolute;
+use super::names::{Suffix, may_have_future, suffixed_dir};
+use super::strays::{StrayReason, forget_reason, note_reason};
+use super::{HostedLog, LogManager, Monotonic};
+use crate::error::StorageError;
+use crate::format::checkpoint::PartitionName;
+use crate::format::partition_metadata;
+use crate::fs::disk;
+use crate::log::{Log, OpenOptions};
 
 /// The maximum number of remembered directory preferences. Clients set them, possibly for partitions that never exist.
 const WISHES_MAX: usize = 10_000;

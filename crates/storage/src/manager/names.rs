@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use protocol::{PartitionIndex, TopicName};
 use uuid::Uuid;
 
-use crate::checkpoint::PartitionName;
+use crate::format::checkpoint::PartitionName;
 
 /// The longest file name that Linux file systems take, in bytes.
 const NAME_MAX: usize = 255;

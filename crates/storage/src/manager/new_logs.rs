@@ -17,9 +17,12 @@ use super::{
     create::{ReplicaLookup, options},
     names::{Suffix, suffixed_dir},
 };
-use crate::{
-    checkpoint::PartitionName, disk, error::StorageError, log::Log, log_config::LogConfig, partition_metadata,
-};
+use crate::error::StorageError;
+use crate::format::checkpoint::PartitionName;
+use crate::format::partition_metadata;
+use crate::fs::disk;
+use crate::log::Log;
+use crate::log_config::LogConfig;
 
 /// The minimum number of logs that justifies a `syncfs`, which also waits for all other writes to the file system.
 pub(super) const FEWEST_TOGETHER: usize = 128;

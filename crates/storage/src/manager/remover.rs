@@ -14,7 +14,9 @@ use super::{
     LogManager, Monotonic,
     background::{Background, Signal},
 };
-use crate::{disk, gradual_removal, log::Log};
+use crate::fs::disk;
+use crate::gradual_removal;
+use crate::log::Log;
 
 /// The idle wait. New work wakes the thread.
 const REST: Duration = Duration::from_secs(3600);

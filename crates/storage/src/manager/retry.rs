@@ -14,7 +14,10 @@ use parking_lot::Mutex;
 use protocol::{DirectoryId, TopicPartition};
 
 use super::{LogManager, Monotonic};
-use crate::{checkpoint::PartitionName, error::StorageError, log::Log, log_config::LogConfig};
+use crate::error::StorageError;
+use crate::format::checkpoint::PartitionName;
+use crate::log::Log;
+use crate::log_config::LogConfig;
 
 /// The initial and the maximum backoff. It doubles after each failure.
 const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];

@@ -18,28 +18,26 @@ use damage::{put_aside, refuse_holes, restore_identity, return_identified, tell_
 use parking_lot::RwLock;
 use protocol::{BrokerEpoch, Offset, TopicPartition};
 
+use super::claims::ReplicaCopy;
+use super::cleaner::Cleaners;
+use super::deletion_clock::wall_clock_ms;
+use super::directory::{CheckpointedOffsets, DataDirectory, Found};
+use super::names::Suffix;
+use super::retry::Retries;
+use super::strays::StrayReason;
 use super::{
     Background, HostedLog, LogManager, ManagerConfig, Monotonic, NameLocks, Offline, OpenError, Replicas,
-    aside::StrayReason,
-    claims::ReplicaCopy,
-    cleaner::Cleaners,
-    closed_segments,
-    deletion_clock::wall_clock_ms,
-    directory::{CheckpointedOffsets, DataDirectory, Found},
-    moving,
-    names::{self, Suffix},
-    retry::Retries,
+    closed_segments, moving, names,
 };
-use crate::{
-    checkpoint::PartitionName,
-    descriptors,
-    error::StorageError,
-    flush::Flusher,
-    health::DirectoryChangeNotifier,
-    log::{Log, OpenOptions},
-    partition_metadata::{self, PartitionMetadataError},
-    recovery::RecoveryReport,
-};
+use crate::error::StorageError;
+use crate::flush::Flusher;
+use crate::format::checkpoint::PartitionName;
+use crate::format::partition_metadata;
+use crate::format::partition_metadata::PartitionMetadataError;
+use crate::fs::descriptors;
+use crate::health::DirectoryChangeNotifier;
+use crate::log::{Log, OpenOptions};
+use crate::recovery::RecoveryReport;
 
 /// The shutdown state of the log directories and the result of opening their logs.
 #[derive(Debug)]

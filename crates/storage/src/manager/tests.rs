@@ -12,25 +12,23 @@ use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId, batch::BatchBuilder
 use uuid::Uuid;
 
 use super::*;
-use crate::{
-    checkpoint::{self, RECOVERY_POINTS},
-    log::{AppendOutcome, LeaderAppend, ReadRequest},
-    meta_properties, partition_metadata,
-    producers::{Origin, Permit},
-};
+use crate::format::checkpoint::RECOVERY_POINTS;
+use crate::format::{checkpoint, meta_properties, partition_metadata};
+use crate::log::{AppendOutcome, LeaderAppend, ReadRequest};
+use crate::producers::{Origin, Permit};
 
-mod aside;
 mod claims;
 mod cleaning;
 mod deletion;
 mod directories;
 mod losses;
+mod maintenance;
 mod model;
 mod moving;
 mod new_logs;
 mod restart;
 mod retry;
-mod upkeep;
+mod strays;
 
 const BOOT: &str = "boot-1";
 

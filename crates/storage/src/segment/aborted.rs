@@ -12,13 +12,11 @@ use std::{
 use protocol::Offset;
 
 use super::{Segment, summary::Summary};
-use crate::{
-    disk,
-    durable_file::read_if_present,
-    error::StorageError,
-    format::{AbortedEntry, FileKind},
-    producers::ProducerState,
-};
+use crate::error::StorageError;
+use crate::format::{AbortedEntry, FileKind};
+use crate::fs::disk;
+use crate::fs::durable_file::read_if_present;
+use crate::producers::ProducerState;
 
 /// Where a segment's aborted transactions are.
 #[derive(Debug)]

@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 use protocol::Offset;
 
 use super::Segment;
-use crate::disk;
 use crate::error::StorageError;
 use crate::format::{FileKind, MAX_RELATIVE, TimeEntry};
+use crate::fs::disk;
 use crate::index::SegmentIndexes;
 use crate::scan::Scanner;
 

@@ -8,10 +8,11 @@ use protocol::{
 };
 
 use super::{Segment, newest::Newest};
-use crate::{
-    error::StorageError, format::AbortedEntry, index::SegmentIndexes, producer_snapshot,
-    producers::ProducerState, scan::Scanner,
-};
+use crate::error::StorageError;
+use crate::format::{AbortedEntry, producer_snapshot};
+use crate::index::SegmentIndexes;
+use crate::producers::ProducerState;
+use crate::scan::Scanner;
 
 impl Segment {
     /// Visits each batch's header, and its marker if it is one.

@@ -21,13 +21,11 @@ use std::{
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::Segment;
-use crate::{
-    disk,
-    error::StorageError,
-    format::{FileKind, TEMP_SUFFIX},
-    log::page_cache,
-    paced_file::SYNC_STEP,
-};
+use crate::error::StorageError;
+use crate::format::{FileKind, TEMP_SUFFIX};
+use crate::fs::disk;
+use crate::fs::paced_file::SYNC_STEP;
+use crate::log::page_cache;
 
 /// The position below which bytes of a segment may have been handed to a socket. Senders share the lock, and a
 /// [`PendingTruncation`] excludes them.

@@ -13,7 +13,9 @@ use protocol::Offset;
 
 use super::Segment;
 use super::newest::Newest;
-use crate::{durable_file::read_if_present, error::StorageError, format::FileKind};
+use crate::error::StorageError;
+use crate::format::FileKind;
+use crate::fs::durable_file::read_if_present;
 
 const EXTENSION: &str = "summary";
 

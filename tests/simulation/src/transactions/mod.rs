@@ -33,7 +33,7 @@ mod known_partitions;
 mod log;
 #[allow(dead_code, reason = "the broker counts them in its tests")]
 // Includes only the broker's state machine, because building the rest of its crate would take minutes.
-#[path = "../../../../crates/broker/src/coordinators/markers/pending.rs"]
+#[path = "../../../../crates/broker/src/relay/markers/pending.rs"]
 mod pending;
 mod serving;
 mod topics;

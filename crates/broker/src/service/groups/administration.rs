@@ -15,7 +15,7 @@ use tonic::Status;
 
 use super::PAUSE;
 use super::search::{Attempts, Coordinator, Search};
-use crate::peers::kafka_error;
+use crate::relay::kafka_error;
 use crate::service::{ForwardingPolicy, Service};
 
 /// How long to look for a coordinator and wait for it to load.

@@ -8,7 +8,7 @@ use tonic::{Code, Response, Status};
 use super::administration::{Effect, GroupAdminResponse as _, GroupCall};
 use super::group_error;
 use crate::peers::admin::PeerAdmin;
-use crate::peers::kafka_error;
+use crate::relay::kafka_error;
 use crate::service::access::Grant;
 use crate::service::{ForwardingPolicy, Service};
 

@@ -6,11 +6,11 @@ mod assignment;
 mod consumer;
 mod delete;
 mod describe;
-mod elsewhere;
+mod grpc_offsets;
 mod lag;
 mod list;
+mod offset_fetch_proxy;
 mod offsets;
-mod programs;
 mod repeated;
 mod reset;
 mod search;
@@ -37,7 +37,7 @@ pub(super) use self::offsets::exists;
 use self::reset::Reset;
 use super::access::Grant;
 use super::{ForwardingPolicy, Service, View};
-use crate::peers::kafka_error;
+use crate::relay::kafka_error;
 
 /// The delay between retries.
 const PAUSE: Duration = Duration::from_millis(100);

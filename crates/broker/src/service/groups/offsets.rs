@@ -23,8 +23,8 @@ use protocol::{ErrorCode, PartitionIndex};
 use security::acl::Operation;
 use tokio::time::Instant;
 
-use super::elsewhere::{is_about_the_way, is_relayed};
 use super::mismatch;
+use super::offset_fetch_proxy::{is_about_the_way, is_relayed};
 use crate::service::access::Grant;
 use crate::service::{Service, View};
 

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use super::search::{Attempts, Coordinator, Search};
-use crate::peers::{code_of, kafka_error, lasts};
+use crate::relay::{code_of, kafka_error, lasts};
 use crate::service::{ForwardingPolicy, Service};
 
 /// The delay between retries.

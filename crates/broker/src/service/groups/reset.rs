@@ -22,7 +22,7 @@ use tonic::{Response, Status};
 use super::administration::{Effect, GroupAdminResponse as _, GroupCall, lost_its_group, may_have_been_done};
 use super::describe::CommittedOffsets;
 use super::group_error;
-use crate::peers::kafka_error;
+use crate::relay::kafka_error;
 use crate::service::{ForwardingPolicy, Grant, Service};
 
 /// Resets a group's committed offsets, or previews the reset.

@@ -6,7 +6,7 @@ use protocol::grpc::v1::KafkaError;
 use protocol::{BrokerId, ErrorCode};
 use tokio::time::{Instant, sleep};
 
-use crate::peers::kafka_error;
+use crate::relay::kafka_error;
 use crate::service::access::Grant;
 use crate::service::{ForwardingPolicy, Service};
 

@@ -3,7 +3,7 @@
 //!
 //! This module reads no clock and does no I/O. [`super::EventLoop`] passes it events and carries out its effects.
 
-mod founding;
+mod bootstrap;
 mod proposals;
 mod resume;
 mod sessions;
@@ -154,7 +154,7 @@ impl Active {
 
     /// Adds any bootstrap records that the log lacks.
     fn complete_founding(&mut self) {
-        let records = founding::missing(
+        let records = bootstrap::missing(
             &self.speculative,
             &self.cluster_id,
             self.lineage,

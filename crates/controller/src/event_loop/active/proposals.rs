@@ -8,7 +8,7 @@ use metadata::{ClusterImage, records};
 use protocol::features::NUMBERED_ENTRIES;
 use protocol::grpc::v1::MetadataEntry;
 
-use super::{Active, founding};
+use super::{Active, bootstrap};
 use crate::event_loop::batch::{ENTRY_BYTES, PackedEntry, pack};
 use crate::event_loop::operation::CommitOutcome;
 use crate::event_loop::waiting::CommitWaiter;
@@ -28,7 +28,7 @@ impl Active {
     pub(in crate::event_loop) fn next(&mut self, committed: &ClusterImage, nothing_in_flight: bool) -> Next {
         let numbered = self.sequence > 0
             || committed.metadata_version() >= NUMBERED_ENTRIES
-            || founding::is_newborn(committed);
+            || bootstrap::is_newborn(committed);
         if !numbered && !nothing_in_flight {
             return Next::Nothing;
         }

@@ -13,7 +13,10 @@ use std::{
 use parking_lot::Mutex;
 use protocol::Offset;
 
-use crate::{disk, durable_file::read_if_present, error::StorageError, format::CLEANER_CHECKPOINT_VOID_FILE};
+use crate::error::StorageError;
+use crate::format::CLEANER_CHECKPOINT_VOID_FILE;
+use crate::fs::disk;
+use crate::fs::durable_file::read_if_present;
 
 const UNKNOWN: i64 = -1;
 

@@ -5,15 +5,13 @@ use std::{fs::File, io::IoSlice, path::PathBuf, time::Duration};
 use protocol::{Offset, batch::BatchHeader};
 
 use super::swap::{INDEXES, suffixed};
-use crate::{
-    compaction::FilterError,
-    disk,
-    error::StorageError,
-    format::{AbortedEntry, CLEANED_SUFFIX, FileKind, MAX_RELATIVE},
-    index::SegmentIndexes,
-    log::Log,
-    paced_file::SYNC_STEP,
-};
+use crate::compaction::FilterError;
+use crate::error::StorageError;
+use crate::format::{AbortedEntry, CLEANED_SUFFIX, FileKind, MAX_RELATIVE};
+use crate::fs::disk;
+use crate::fs::paced_file::SYNC_STEP;
+use crate::index::SegmentIndexes;
+use crate::log::Log;
 
 /// The new segment while it is written.
 pub(super) struct Output<'a> {

@@ -7,10 +7,11 @@ use std::path::Path;
 use parking_lot::Mutex;
 use protocol::Offset;
 
-use crate::{
-    compaction::removal::PendingRemoval, disk, durable_file::read_if_present, error::StorageError,
-    format::REMOVAL_CHECKPOINT_FILE,
-};
+use crate::compaction::removal::PendingRemoval;
+use crate::error::StorageError;
+use crate::format::REMOVAL_CHECKPOINT_FILE;
+use crate::fs::disk;
+use crate::fs::durable_file::read_if_present;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Stored {

@@ -24,14 +24,12 @@ use std::{
 
 use protocol::Offset;
 
-use crate::{
-    disk,
-    error::StorageError,
-    format::{CLEANED_SUFFIX, FileKind, SWAP_SUFFIX},
-    log::{Log, SegmentList},
-    scan::{ScanError, Scanner},
-    segment::Segment,
-};
+use crate::error::StorageError;
+use crate::format::{CLEANED_SUFFIX, FileKind, SWAP_SUFFIX};
+use crate::fs::disk;
+use crate::log::{Log, SegmentList};
+use crate::scan::{ScanError, Scanner};
+use crate::segment::Segment;
 
 /// A segment's files beside its batches.
 pub(super) const INDEXES: [FileKind; 3] = [

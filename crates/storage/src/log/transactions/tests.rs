@@ -13,14 +13,10 @@ use protocol::{
 };
 
 use super::*;
-use crate::{
-    disk::{
-        faults,
-        power_loss::{Journal, Order},
-    },
-    format::FileKind,
-    test_support::{TestLog, batch, clean, lead, small, synced_below, unclean},
-};
+use crate::format::FileKind;
+use crate::fs::disk::faults;
+use crate::fs::disk::power_loss::{Journal, Order};
+use crate::test_support::{TestLog, batch, clean, lead, small, synced_below, unclean};
 
 /// A record of a producer's transaction.
 fn within(producer_id: i64, base_sequence: i32) -> Bytes {

@@ -5,19 +5,16 @@ use std::{fs, path::Path};
 use protocol::{Offset, TopicId};
 
 use super::Loaded;
-use crate::{
-    checkpoint::PartitionName,
-    durable_file::sync_dir,
-    error::StorageError,
-    log::Log,
-    manager::{
-        aside::{StrayLog, StrayReason, forget_reason, note_reason},
-        closed_segments::{self, Segments},
-        directory::{DataDirectory, Listing, PartitionOffsets},
-        names::{Suffix, suffixed_dir},
-    },
-    partition_metadata,
-};
+use crate::error::StorageError;
+use crate::format::checkpoint::PartitionName;
+use crate::format::partition_metadata;
+use crate::fs::durable_file::sync_dir;
+use crate::log::Log;
+use crate::manager::closed_segments;
+use crate::manager::closed_segments::Segments;
+use crate::manager::directory::{DataDirectory, Listing, PartitionOffsets};
+use crate::manager::names::{Suffix, suffixed_dir};
+use crate::manager::strays::{StrayLog, StrayReason, forget_reason, note_reason};
 
 /// Logs the loss of records that the log is known to have had.
 pub(super) fn tell_loss((topic, partition): &PartitionName, log: &Log, recovery_point: Option<Offset>) {

@@ -1,7 +1,7 @@
 //! A replica that lies in several directories: the metadata says which of them it is.
 
 use super::*;
-use crate::disk::faults;
+use crate::fs::disk::faults;
 
 /// A replica of two records in the first of three directories, of which the second has an older log with the
 /// first record alone.

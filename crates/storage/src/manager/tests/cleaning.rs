@@ -3,7 +3,8 @@
 use protocol::batch::Batches;
 
 use super::*;
-use crate::{checkpoint::CLEANER_OFFSETS, disk};
+use crate::format::checkpoint::CLEANER_OFFSETS;
+use crate::fs::disk;
 
 fn quick(dir: &Path) -> ManagerConfig {
     ManagerConfig {

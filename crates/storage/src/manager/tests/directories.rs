@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::*;
-use crate::disk::faults;
+use crate::fs::disk::faults;
 
 /// Two directories with one log each.
 struct Pair {

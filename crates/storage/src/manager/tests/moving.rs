@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::*;
-use crate::disk::faults;
+use crate::fs::disk::faults;
 
 struct Ground {
     dir: tempfile::TempDir,

@@ -5,7 +5,8 @@ use std::{cell::RefCell, rc::Rc};
 use rustix::io::Errno;
 
 use super::*;
-use crate::{disk::faults, manager::new_logs::FEWEST_TOGETHER};
+use crate::fs::disk::faults;
+use crate::manager::new_logs::FEWEST_TOGETHER;
 
 fn orders(count: usize) -> Vec<NewLog> {
     let topic_id = topic_id();

@@ -3,7 +3,7 @@
 use std::{io, sync::Mutex};
 
 use super::*;
-use crate::disk::faults;
+use crate::fs::disk::faults;
 
 /// Lets every operation in `dir` fail like this.
 fn lacking(

@@ -145,7 +145,7 @@ fn trimming<T>(log: &Arc<Log>, nth: usize, start: i64, body: impl FnOnce() -> T)
         }
         Ok(())
     };
-    crate::disk::faults::with(trim, body)
+    crate::fs::disk::faults::with(trim, body)
 }
 
 /// What a cleaning finds gone because retention, or DeleteRecords, has taken it, says nothing about the log:

@@ -3,13 +3,9 @@
 use rustix::io::Errno;
 
 use super::*;
-use crate::{
-    disk::{
-        faults,
-        power_loss::{Journal, Order},
-    },
-    log::crash_tests::{copy, images, images_of},
-};
+use crate::fs::disk::faults;
+use crate::fs::disk::power_loss::{Journal, Order};
+use crate::log::crash_tests::{copy, images, images_of};
 
 const END: i64 = 24;
 

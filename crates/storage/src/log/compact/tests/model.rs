@@ -14,7 +14,7 @@ use proptest::{
 };
 
 use super::*;
-use crate::disk::faults;
+use crate::fs::disk::faults;
 use world::{Crash, World};
 
 /// Histories, unless somebody asks for others.

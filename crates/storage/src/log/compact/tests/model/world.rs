@@ -8,10 +8,8 @@ use protocol::{
 };
 
 use super::*;
-use crate::{
-    OpenOptions,
-    disk::power_loss::{Journal, Moment, Order},
-};
+use crate::OpenOptions;
+use crate::fs::disk::power_loss::{Journal, Moment, Order};
 
 pub(super) const HOUR: i64 = 3_600_000;
 /// How long records stay in topics that delete them.

@@ -1,0 +1,234 @@
+//! Ends the streams of an HTTP or gRPC request when its caller loses access.
+//!
+//! The handler is not cancelled. It sees an error in the request body, so ProduceMany can still report what it has written, and
+//! the response to a change is delivered even if that change ended the login.
+
+use std::collections::HashSet;
+use std::pin::Pin;
+use std::sync::LazyLock;
+use std::task::{Context, Poll, ready};
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderMap, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use prost_reflect::DescriptorPool;
+use tonic::Status;
+
+use crate::api::console::Failure;
+
+/// A download is passed on in pieces of this size, because a piece cannot be interrupted.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// The paths of gRPC methods that respond with a stream.
+static STREAMING: LazyLock<HashSet<String>> = LazyLock::new(|| {
+    let pool = DescriptorPool::decode(protocol::grpc::FILE_DESCRIPTOR_SET).expect("the build made it");
+    let mut paths = HashSet::new();
+    for service in pool.services() {
+        let methods = service
+            .methods()
+            .filter(prost_reflect::MethodDescriptor::is_server_streaming);
+        paths.extend(methods.map(|method| format!("/{}/{}", service.full_name(), method.name())));
+    }
+    paths
+});
+
+/// Serves a request. Once `end` completes, its body and a streamed response fail with that status.
+pub(super) async fn serve_until(
+    request: Request,
+    next: Next,
+    end: impl Future<Output = Status> + Send + 'static,
+) -> Response {
+    let end = end.boxed().shared();
+    let is_grpc_stream = STREAMING.contains(request.uri().path());
+    let request = request.map(|body| Interruptible::wrap(body, Framing::Request, end.clone()));
+    let response = next.run(request).await;
+    let framing = if is_grpc_stream {
+        Framing::Grpc
+    } else if has_type(response.headers(), "application/x-ndjson") {
+        Framing::JsonLines
+    } else if has_type(response.headers(), "application/octet-stream") {
+        Framing::Download
+    } else {
+        return response;
+    };
+    response.map(|body| Interruptible::wrap(body, framing, end))
+}
+
+/// The response that gives `status` to the sender of these headers, as gRPC or as the console's JSON.
+pub(super) fn rejection(request: &HeaderMap, status: Status) -> Response {
+    if is_grpc(request) {
+        status.into_http()
+    } else {
+        Failure::of(&status).into_response()
+    }
+}
+
+pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
+    has_type(headers, "application/grpc")
+}
+
+fn has_type(headers: &HeaderMap, prefix: &str) -> bool {
+    let media_type = headers.get(header::CONTENT_TYPE);
+    media_type.is_some_and(|value| value.as_bytes().starts_with(prefix.as_bytes()))
+}
+
+/// What a body carries, which decides how it reports its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Framing {
+    Request,
+    /// Each frame has whole messages.
+    Grpc,
+    /// Each frame is a line.
+    JsonLines,
+    Download,
+}
+
+type End = Shared<BoxFuture<'static, Status>>;
+
+struct Interruptible {
+    inner: Body,
+    framing: Framing,
+    /// `None` once the body has ended.
+    end: Option<End>,
+    /// The part of a download's frame that has not been passed on.
+    rest: Bytes,
+}
+
+impl Interruptible {
+    fn wrap(inner: Body, framing: Framing, end: End) -> Body {
+        if inner.is_end_stream() {
+            return inner;
+        }
+        Body::new(Self {
+            inner,
+            framing,
+            end: Some(end),
+            rest: Bytes::new(),
+        })
+    }
+
+    fn last_frame(&self, status: Status) -> Result<Frame<Bytes>, axum::Error> {
+        match self.framing {
+            Framing::Request | Framing::Download => Err(axum::Error::new(status)),
+            Framing::Grpc => {
+                let mut trailers = HeaderMap::new();
+                status.add_header(&mut trailers).map_err(axum::Error::new)?;
+                Ok(Frame::trailers(trailers))
+            }
+            Framing::JsonLines => {
+                let mut line = Failure::of(&status).line();
+                line.push(b'\n');
+                Ok(Frame::data(line.into()))
+            }
+        }
+    }
+}
+
+impl HttpBody for Interruptible {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let Some(end) = &mut self.end else {
+            return Poll::Ready(None);
+        };
+        if let Poll::Ready(status) = end.poll_unpin(cx) {
+            // Dropping the body stops the work that feeds it.
+            (self.end, self.inner, self.rest) = (None, Body::empty(), Bytes::new());
+            return Poll::Ready(Some(self.last_frame(status)));
+        }
+        if self.rest.is_empty() {
+            let frame = ready!(Pin::new(&mut self.inner).poll_frame(cx));
+            match frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()) {
+                Some(data) if self.framing == Framing::Download => self.rest = data.clone(),
+                Some(_) => return Poll::Ready(frame),
+                None => {
+                    self.end = None;
+                    return Poll::Ready(frame);
+                }
+            }
+        }
+        let length = self.rest.len().min(PIECE_BYTES);
+        Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(length)))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.end.is_none() || (self.rest.is_empty() && self.inner.is_end_stream())
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let exact = self.inner.size_hint().exact();
+        exact.map_or_else(SizeHint::new, |bytes| {
+            SizeHint::with_exact(bytes + self.rest.len() as u64)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::Router;
+    use axum::middleware::from_fn;
+    use http_body_util::BodyExt;
+    use tokio_util::sync::CancellationToken;
+    use tonic::Code;
+    use tower::ServiceExt;
+
+    use super::*;
+
+    /// The response body of a handler that echoes the request, with access until `lost` is cancelled.
+    async fn echo(path: &str, media_type: &'static str, body: Body, lost: &CancellationToken) -> Body {
+        let lost = lost.clone();
+        let limit = move |request: Request, next: Next| {
+            let end = lost
+                .clone()
+                .cancelled_owned()
+                .map(|()| Status::unauthenticated("gone"));
+            serve_until(request, next, end)
+        };
+        let handler = move |body: Body| async move { ([(header::CONTENT_TYPE, media_type)], body) };
+        let router = Router::new().fallback(handler).layer(from_fn(limit));
+        let request = Request::post(path).body(body).expect("a request");
+        router.oneshot(request).await.expect("infallible").into_body()
+    }
+
+    #[tokio::test]
+    async fn each_kind_of_stream_ends_with_the_status() {
+        let lost = CancellationToken::new();
+        let large = || Body::from(vec![0; 3 * PIECE_BYTES]);
+        let mut grpc = echo("/ottla.v1.Records/Search", "application/grpc", large(), &lost).await;
+        let lines = echo("/api/x/y", "application/x-ndjson", large(), &lost).await;
+        let upload = echo(
+            "/ottla.v1.Records/ProduceMany",
+            "application/grpc",
+            large(),
+            &lost,
+        )
+        .await;
+        let mut download = echo("/api/record", "application/octet-stream", large(), &lost).await;
+        let piece = download.frame().await.expect("a frame").expect("access");
+        assert_eq!(piece.data_ref().map(Bytes::len), Some(PIECE_BYTES));
+        lost.cancel();
+
+        assert!(download.collect().await.is_err());
+        let trailers = grpc.frame().await.expect("a frame").expect("trailers");
+        let status = Status::from_header_map(trailers.trailers_ref().expect("trailers"));
+        assert_eq!(status.map(|status| status.code()), Some(Code::Unauthenticated));
+        assert!(grpc.frame().await.is_none());
+        let line = lines.collect().await.expect("a last line").to_bytes();
+        assert!(
+            line.starts_with(br#"{"error":{"status":"UNAUTHENTICATED""#),
+            "{line:?}"
+        );
+        let error = upload.collect().await.expect_err("interrupted");
+        assert_eq!(Status::from_error(error.into()).code(), Code::Unauthenticated);
+    }
+}

@@ -1,0 +1,129 @@
+//! Verifies the passwords and tokens that logins present.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use rand::RngExt;
+use rand::distr::Alphanumeric;
+use security::sasl::{Finding, PasswordCheck, Question, SaslSettings, Token, TokenError, verify_token};
+use security::{Secret, scram};
+use tokio::sync::Semaphore;
+use tokio::time::sleep;
+
+use super::failures::Failures;
+use super::provider_keys::{KeysMissing, ProviderKeys};
+use crate::control_plane::session::ImageStore;
+
+/// The length of a nonce in characters, which gives more than 128 random bits.
+const NONCE: usize = 24;
+
+/// Verifies credentials for one listener.
+#[derive(Debug)]
+pub(crate) struct Verifier {
+    settings: Arc<SaslSettings>,
+    images: ImageStore,
+    keys: Option<ProviderKeys>,
+    failures: Failures,
+    /// Limits concurrent password hashing to half of the cores. A hash takes milliseconds, and a burst of logins must
+    /// not starve other clients.
+    hashing: Semaphore,
+}
+
+impl Verifier {
+    /// Fails if OAUTHBEARER is configured and its key URL is invalid or its key file is unusable.
+    pub(crate) fn new(settings: SaslSettings, images: ImageStore) -> Result<Self, KeysMissing> {
+        let keys = settings.oauth.as_ref().map(ProviderKeys::new).transpose()?;
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Ok(Self {
+            settings: Arc::new(settings),
+            images,
+            keys,
+            failures: Failures::default(),
+            hashing: Semaphore::new((cores / 2).max(1)),
+        })
+    }
+
+    pub(crate) fn settings(&self) -> &Arc<SaslSettings> {
+        &self.settings
+    }
+
+    pub(crate) fn images(&self) -> &ImageStore {
+        &self.images
+    }
+
+    /// Delays the response to a failed login, whatever the cause, to slow down guessing.
+    pub(crate) async fn delay_refusal(&self, address: IpAddr) {
+        let delay = self.settings.failure_delay;
+        sleep(self.failures.note(address, delay, Instant::now())).await;
+    }
+
+    pub(crate) async fn find_out(&self, question: Question) -> Finding {
+        match question {
+            Question::Credential { user, mechanism } => Finding::Credential {
+                credential: scram::credential_for(&self.images.current().scram_credentials, &user, mechanism),
+                nonce: nonce(),
+            },
+            Question::Password { user, password } => Finding::Password(
+                self.check_with(SaslSettings::check_password, user, password)
+                    .await,
+            ),
+            Question::Token(token) => Finding::Token(self.check_token(&token).await),
+        }
+    }
+
+    /// Whether any mechanism of the listener would accept this password.
+    pub(crate) async fn check_basic_password(&self, user: String, password: Secret) -> PasswordCheck {
+        self.check_with(SaslSettings::check_basic_password, user, password)
+            .await
+    }
+
+    async fn check_with(
+        &self,
+        check: fn(&SaslSettings, &scram::ScramCredentials, &str, &Secret) -> PasswordCheck,
+        user: String,
+        password: Secret,
+    ) -> PasswordCheck {
+        let _turn = self.hashing.acquire().await.expect("it is never closed");
+        let (settings, image) = (Arc::clone(&self.settings), self.images.current());
+        let check = move || check(&settings, &image.scram_credentials, &user, &password);
+        tokio::task::spawn_blocking(check)
+            .await
+            .expect("checking a password does not panic")
+    }
+
+    /// Verifies a token and returns its claims.
+    pub(crate) async fn check_token(&self, token: &Secret) -> Result<Token, TokenError> {
+        let (Some(keys), Some(settings)) = (&self.keys, &self.settings.oauth) else {
+            return Err(TokenError::UnknownKey(None));
+        };
+        match verify_token(token.expose(), &keys.current(), settings, since_epoch()) {
+            // The provider may have begun to sign with another key.
+            Err(TokenError::UnknownKey(_)) => {
+                let keys = keys.newest().await;
+                verify_token(token.expose(), &keys, settings, since_epoch())
+            }
+            verified => verified,
+        }
+    }
+
+    /// Whether a token that was accepted before still is. Does not wait for the provider.
+    pub(super) fn is_token_still_valid(&self, token: &Secret) -> bool {
+        let both = self.keys.as_ref().zip(self.settings.oauth.as_ref());
+        both.is_some_and(|(keys, settings)| {
+            verify_token(token.expose(), &keys.current(), settings, since_epoch()).is_ok()
+        })
+    }
+}
+
+fn since_epoch() -> Duration {
+    SystemTime::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default()
+}
+
+/// Returns a new random nonce.
+pub(super) fn nonce() -> String {
+    let letters = rand::rng().sample_iter(Alphanumeric);
+    letters.take(NONCE).map(char::from).collect()
+}

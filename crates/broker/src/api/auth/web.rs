@@ -1,0 +1,385 @@
+//! Authentication over HTTP and gRPC: every request to a SASL listener carries credentials (RFC 7617, RFC 6750, RFC
+//! 7804).
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::Router;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use parking_lot::Mutex;
+use ring::hmac;
+use security::sasl::{Mechanism, PasswordCheck};
+use security::scram::http::{AUTHENTICATION_INFO, MECHANISMS, Parameters};
+use security::scram::{self, ScramChallenge, ScramCredentials, ScramMechanism, ScramServer};
+use security::{Principal, Secret};
+use tonic::Status;
+
+use super::expiry::Evidence;
+use super::scram_exchanges::ScramExchanges;
+use super::stale::unverifiable_login;
+use super::verifier::nonce;
+use super::{Verifier, interrupt};
+use crate::metric_names;
+use server::log_limiter::LogRateLimiter;
+
+/// The paths of health probes, which need no authentication.
+const OPEN: [&str; 3] = ["/livez", "/readyz", "/grpc.health.v1.Health/"];
+/// The maximum number of cached passwords. At this limit, the cache is cleared.
+const REMEMBERED: usize = 10_000;
+
+/// Requires authentication for `router`. Handlers find the caller's [`Principal`] in the request's extensions.
+pub(crate) fn authenticated(router: Router, verifier: Arc<Verifier>) -> Router {
+    let door = Arc::new(HttpAuthenticator {
+        passwords: PasswordCache::new(),
+        exchanges: Mutex::new(ScramExchanges::new()),
+        complaints: LogRateLimiter::new(),
+        verifier,
+    });
+    router.layer(from_fn_with_state(door, enter))
+}
+
+/// Guards a SASL listener while the broker opens its logs and cannot check logins. No gRPC service is mounted by then.
+pub(crate) fn before_logins_work(router: Router) -> Router {
+    router.layer(from_fn(|request: Request, next: Next| async move {
+        let is_call = request.method() == http::Method::POST && interrupt::is_grpc(request.headers());
+        if is_call || is_open(&request) {
+            return next.run(request).await;
+        }
+        let status = Status::unavailable("this broker is still opening its log directories");
+        interrupt::rejection(request.headers(), status)
+    }))
+}
+
+fn is_open(request: &Request) -> bool {
+    OPEN.iter().any(|open| request.uri().path().starts_with(open))
+}
+
+#[derive(Debug)]
+struct HttpAuthenticator {
+    verifier: Arc<Verifier>,
+    passwords: PasswordCache,
+    exchanges: Mutex<ScramExchanges<PendingProof>>,
+    complaints: LogRateLimiter,
+}
+
+/// A SCRAM exchange after its first round trip.
+#[derive(Debug)]
+struct PendingProof {
+    mechanism: ScramMechanism,
+    challenge: ScramChallenge,
+    /// The credential that the challenge was made from.
+    credential: scram::ScramCredential,
+}
+
+/// The result of a valid `Authorization` header.
+enum Accepted {
+    Login {
+        principal: Principal,
+        evidence: Evidence,
+        /// For `Authentication-Info`.
+        server_proof: Option<Parameters>,
+    },
+    /// The client has to respond to this `WWW-Authenticate`.
+    Challenge(String),
+}
+
+async fn enter(
+    State(door): State<Arc<HttpAuthenticator>>,
+    ConnectInfo(address): ConnectInfo<SocketAddr>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    if is_open(&request) {
+        return next.run(request).await;
+    }
+    match door.judge(request.headers()).await {
+        Ok(Accepted::Login {
+            principal,
+            evidence,
+            server_proof,
+        }) => {
+            request.extensions_mut().insert(principal);
+            let expired = evidence.expired(Arc::clone(&door.verifier));
+            let mut response = interrupt::serve_until(request, next, expired).await;
+            if let Some(proof) = server_proof {
+                add_header(&mut response, AUTHENTICATION_INFO, &proof.to_string());
+            }
+            response
+        }
+        Ok(Accepted::Challenge(challenge)) => {
+            let mut response = unauthenticated(request.headers());
+            add_header(&mut response, "www-authenticate", &challenge);
+            response
+        }
+        Err(why) => {
+            metrics::counter!(metric_names::LOGINS, "outcome" => "failed").increment(1);
+            if let Some(turn) = door.complaints.may_log() {
+                tracing::warn!(
+                    path = request.uri().path(),
+                    why,
+                    "a request without a login refused{turn}"
+                );
+            }
+            door.verifier.delay_refusal(address.ip()).await;
+            door.refusal(request.headers())
+        }
+    }
+}
+
+impl HttpAuthenticator {
+    async fn judge(&self, headers: &HeaderMap) -> Result<Accepted, String> {
+        let authorization = headers.get(header::AUTHORIZATION);
+        let authorization = authorization.ok_or("it has no authorization header")?;
+        let text = authorization
+            .to_str()
+            .map_err(|_| "its authorization is not ASCII")?;
+        let (scheme, credentials) = text.split_once(' ').unwrap_or((text, ""));
+        let mechanisms = &self.verifier.settings().mechanisms;
+        if scheme.eq_ignore_ascii_case("basic") && takes_passwords(mechanisms) {
+            return self.basic(credentials.trim()).await;
+        }
+        if scheme.eq_ignore_ascii_case("bearer") && mechanisms.contains(&Mechanism::OAuthBearer) {
+            return self.bearer(Secret::new(credentials.trim())).await;
+        }
+        match mechanisms
+            .iter()
+            .find(|known| scheme.eq_ignore_ascii_case(known.name()))
+        {
+            Some(Mechanism::Scram(mechanism)) => self.scram(*mechanism, credentials),
+            _ => Err(
+                "the listener's sasl.enabled.mechanisms do not have this kind of authorization".to_owned(),
+            ),
+        }
+    }
+
+    async fn bearer(&self, token: Secret) -> Result<Accepted, String> {
+        let claims = self.verifier.check_token(&token).await;
+        let claims = claims.map_err(|error| format!("token refused: {error}"))?;
+        Ok(Accepted::Login {
+            principal: Principal::user(&claims.subject),
+            evidence: Evidence::Token {
+                token,
+                checked: tokio::time::Instant::now(),
+                valid_for: claims.valid_for,
+            },
+            server_proof: None,
+        })
+    }
+
+    async fn basic(&self, credentials: &str) -> Result<Accepted, String> {
+        let shape = "Basic authorization is user:password in Base64";
+        let text = BASE64.decode(credentials).ok();
+        let text = text
+            .and_then(|bytes| String::from_utf8(bytes).ok())
+            .ok_or(shape)?;
+        let (user, password) = text.split_once(':').ok_or(shape)?;
+        // PLAIN cannot carry a NUL, and HMAC ignores trailing ones.
+        if user.is_empty() || password.is_empty() || text.contains('\0') {
+            return Err(shape.to_owned());
+        }
+        let users = self.verifier.images().current().scram_credentials.clone();
+        let principal = match self.passwords.find(credentials, &users) {
+            Some(principal) => principal,
+            None => {
+                let check = self
+                    .verifier
+                    .check_basic_password(user.to_owned(), Secret::new(password));
+                if check.await == PasswordCheck::Wrong {
+                    return Err(format!("wrong password for user {user:?}, or no such user"));
+                }
+                let principal = Principal::user(user);
+                self.passwords.remember(credentials, principal.clone(), &users);
+                principal
+            }
+        };
+        Ok(Accepted::Login {
+            principal,
+            evidence: Evidence::Password {
+                user: user.to_owned(),
+                users,
+            },
+            server_proof: None,
+        })
+    }
+
+    fn scram(&self, mechanism: ScramMechanism, parameters: &str) -> Result<Accepted, String> {
+        let parameters = Parameters::parse(parameters);
+        let Parameters { sid, data } =
+            parameters.ok_or("SCRAM authorization is data=BASE64, of at most 2 KiB")?;
+        let users = self.verifier.images().current().scram_credentials.clone();
+        let Some(sid) = sid else {
+            let server = ScramServer::begin(mechanism, &data).map_err(|error| error.to_string())?;
+            let credential = scram::credential_for(&users, server.user(), mechanism);
+            let challenge = server.challenge(credential.clone(), &nonce());
+            let data = challenge.message().to_vec();
+            let pending = PendingProof {
+                mechanism,
+                challenge,
+                credential,
+            };
+            let sid = Some(
+                self.exchanges
+                    .lock()
+                    .insert(pending, rand::random(), Instant::now()),
+            );
+            return Ok(Accepted::Challenge(
+                Parameters { sid, data }.with_scheme(mechanism),
+            ));
+        };
+        let pending = self.exchanges.lock().take(&sid, Instant::now());
+        let pending = pending.filter(|pending| pending.mechanism == mechanism);
+        let pending = pending.ok_or("its SCRAM exchange is unknown, used or expired")?;
+        let user = pending.challenge.user().to_owned();
+        let proof = pending.challenge.prove(&data);
+        let data = proof.map_err(|error| format!("{error} (user {user:?})"))?;
+        if users.get(&(user.clone(), mechanism)) != Some(&pending.credential) {
+            return Err(format!(
+                "the password of user {user:?} changed during the exchange"
+            ));
+        }
+        Ok(Accepted::Login {
+            principal: Principal::user(&user),
+            evidence: Evidence::Password { user, users },
+            server_proof: Some(Parameters { sid: Some(sid), data }),
+        })
+    }
+
+    /// The response to a failed login, with the ways to log in.
+    fn refusal(&self, headers: &HeaderMap) -> Response {
+        let settings = self.verifier.settings();
+        // The user or its password may be newer than this broker's metadata.
+        if headers.contains_key(header::AUTHORIZATION)
+            && settings.uses_cluster_users()
+            && self.verifier.images().is_stale()
+        {
+            return interrupt::rejection(headers, unverifiable_login(self.verifier.images()));
+        }
+        let mut response = unauthenticated(headers);
+        let names: Vec<&str> = settings.mechanisms.iter().map(|known| known.name()).collect();
+        add_header(&mut response, MECHANISMS, &names.join(", "));
+        if takes_passwords(&settings.mechanisms) {
+            add_header(
+                &mut response,
+                "www-authenticate",
+                "Basic realm=\"ottla\", charset=\"UTF-8\"",
+            );
+        }
+        // After Basic, because some clients read only the first challenge.
+        for mechanism in &settings.mechanisms {
+            if let Mechanism::Scram(scram) = mechanism {
+                let challenge = format!("{} realm=\"ottla\"", scram.name());
+                add_header(&mut response, "www-authenticate", &challenge);
+            }
+        }
+        if settings.mechanisms.contains(&Mechanism::OAuthBearer) {
+            add_header(&mut response, "www-authenticate", "Bearer realm=\"ottla\"");
+        }
+        response
+    }
+}
+
+/// 401, or UNAUTHENTICATED if the request was a gRPC call.
+fn unauthenticated(request: &HeaderMap) -> Response {
+    const WHY: &str = "authentication is needed: send an authorization header that is valid";
+    if interrupt::is_grpc(request) {
+        Status::unauthenticated(WHY).into_http()
+    } else {
+        (StatusCode::UNAUTHORIZED, format!("{WHY}\n")).into_response()
+    }
+}
+
+fn add_header(response: &mut Response, name: &'static str, value: &str) {
+    let value = HeaderValue::from_str(value).expect("names, ids and Base64 are ASCII");
+    response.headers_mut().append(name, value);
+}
+
+/// Browsers and most HTTP clients have no SCRAM, so a SCRAM user may send its password too.
+fn takes_passwords(mechanisms: &[Mechanism]) -> bool {
+    mechanisms
+        .iter()
+        .any(|mechanism| *mechanism != Mechanism::OAuthBearer)
+}
+
+/// Caches verified passwords until the cluster's credentials change, because every request carries its password and a
+/// check takes milliseconds. Entries are hashed with a key that only this process knows.
+#[derive(Debug)]
+struct PasswordCache {
+    key: hmac::Key,
+    known: Mutex<Known>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    /// The cluster's credentials against which the cached passwords were verified.
+    against: ScramCredentials,
+    users: HashMap<[u8; 32], Principal>,
+}
+
+impl PasswordCache {
+    fn new() -> Self {
+        Self {
+            key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
+            known: Mutex::default(),
+        }
+    }
+
+    fn hash(&self, credentials: &str) -> [u8; 32] {
+        let tag = hmac::sign(&self.key, credentials.as_bytes());
+        tag.as_ref().try_into().expect("SHA-256 has 32 bytes")
+    }
+
+    fn find(&self, credentials: &str, cluster: &ScramCredentials) -> Option<Principal> {
+        let hash = self.hash(credentials);
+        let known = self.known.lock();
+        if !known.against.ptr_eq(cluster) {
+            return None;
+        }
+        known.users.get(&hash).cloned()
+    }
+
+    fn remember(&self, credentials: &str, principal: Principal, cluster: &ScramCredentials) {
+        let hash = self.hash(credentials);
+        let mut known = self.known.lock();
+        if !known.against.ptr_eq(cluster) || known.users.len() >= REMEMBERED {
+            known.against = cluster.clone();
+            known.users.clear();
+        }
+        known.users.insert(hash, principal);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::num::NonZeroU32;
+
+    use security::scram::{ScramCredential, ScramMechanism};
+
+    use super::*;
+
+    #[test]
+    fn a_password_is_remembered_until_credentials_change() {
+        let credentials = |password| {
+            let (mechanism, iterations) = (ScramMechanism::Sha256, NonZeroU32::MIN);
+            let credential =
+                ScramCredential::from_password(mechanism, b"salt".to_vec(), iterations, password);
+            ScramCredentials::unit(("alice".to_owned(), mechanism), credential)
+        };
+        let (old, new) = (credentials("old"), credentials("new"));
+        let passwords = PasswordCache::new();
+        assert_eq!(passwords.find("secret", &old), None);
+        passwords.remember("secret", Principal::user("alice"), &old);
+        assert_eq!(passwords.find("secret", &old), Some(Principal::user("alice")));
+        assert_eq!(passwords.find("Secret", &old), None);
+        assert_eq!(passwords.find("secret", &new), None, "it has to be checked again");
+        passwords.remember("other", Principal::user("bob"), &new);
+        assert_eq!(passwords.find("secret", &old), None);
+        assert!(!format!("{passwords:?}").contains("secret"));
+    }
+}

@@ -1,0 +1,200 @@
+//! The console's origin check: only pages served by this broker may call it.
+//!
+//! Any web page can make a browser call a port on the browser's machine or network, but it cannot forge these headers:
+//!
+//! - `Host` is the name that the browser resolved. An attacker's DNS can point a name at this broker but cannot change
+//!   the header.
+//! - `Origin` identifies the calling page.
+//! - A custom header on a cross-site request requires a CORS preflight, which this server never grants.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+
+use server::http::origin::{KnownHosts, is_own_origin, split_authority};
+
+use super::Console;
+use super::failure::Failure;
+
+/// The custom header that the console's pages and deliberate API clients send.
+const CONSOLE: HeaderName = HeaderName::from_static("ottla-console");
+/// The header in which a browser reports the calling page's relation to this origin.
+const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+
+/// Security headers for every response. They forbid loading from other origins, MIME sniffing and framing.
+const HEADERS: [(HeaderName, &str); 5] = [
+    (
+        header::CONTENT_SECURITY_POLICY,
+        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; \
+         base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+    ),
+    (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    (header::REFERRER_POLICY, "no-referrer"),
+    (
+        HeaderName::from_static("cross-origin-resource-policy"),
+        "same-origin",
+    ),
+    (
+        HeaderName::from_static("cross-origin-opener-policy"),
+        "same-origin",
+    ),
+];
+
+/// Middleware that applies the origin check and adds the security headers.
+pub(super) async fn enter(State(console): State<Arc<Console>>, request: Request, next: Next) -> Response {
+    let refusal = refuse(&console.names, &request);
+    let mut response = match refusal {
+        Some(why) => Failure::forbidden(why).into_response(),
+        None => next.run(request).await,
+    };
+    let headers = response.headers_mut();
+    for (name, value) in HEADERS {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+    headers
+        .entry(header::CACHE_CONTROL)
+        .or_insert(HeaderValue::from_static("no-store"));
+    response
+}
+
+/// The reason for rejecting a request, if any.
+fn refuse<B>(names: &KnownHosts, request: &http::Request<B>) -> Option<String> {
+    let headers = request.headers();
+    // HTTP/2 carries the host in the URI's authority.
+    let authority = request.uri().authority().map(ToString::to_string);
+    let Some(host) = authority.or_else(|| text(headers, &header::HOST)) else {
+        return Some("the request has no valid Host header".to_owned());
+    };
+    let Some((name, _)) = split_authority(&host).filter(|(name, _)| names.has(name)) else {
+        return Some(format!(
+            "this broker does not know itself as {host:?}: add the name to ottla.console.hosts, or use one of \
+             advertised.listeners"
+        ));
+    };
+    debug_assert!(!name.is_empty(), "no empty name is known");
+    if let Some(origin) = text(headers, &header::ORIGIN)
+        && !is_own_origin(&origin, &host)
+    {
+        return Some(format!(
+            "a page of {origin:?} asks, which is not this broker's own page"
+        ));
+    }
+    let is_call = request.uri().path().starts_with("/api/");
+    if is_call && text(headers, &FETCH_SITE).is_some_and(|site| site != "same-origin" && site != "none") {
+        return Some("another site's page asks".to_owned());
+    }
+    if request.method() != Method::POST {
+        return None;
+    }
+    if text(headers, &CONSOLE).is_none_or(|value| value != "1") {
+        return Some("the request has no header `Ottla-Console: 1`".to_owned());
+    }
+    let media_type = text(headers, &header::CONTENT_TYPE).unwrap_or_default();
+    let media_type = media_type.split(';').next().unwrap_or_default().trim();
+    if media_type.eq_ignore_ascii_case("application/json") {
+        None
+    } else {
+        Some("the request has no header `Content-Type: application/json`".to_owned())
+    }
+}
+
+fn text(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
+    let value = headers.get(name)?;
+    Some(String::from_utf8_lossy(value.as_bytes()).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refused(method: &str, uri: &str, headers: &[(&str, &str)]) -> Option<String> {
+        let names = KnownHosts::new(["Kafka-1.example".to_owned(), "10.0.0.5".to_owned(), String::new()]);
+        let mut request = http::Request::builder().method(method).uri(uri);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        refuse(&names, &request.body(()).expect("a request"))
+    }
+
+    #[test]
+    fn hosts_are_those_that_the_broker_knows() {
+        for host in [
+            "localhost:9092",
+            "LOCALHOST",
+            "a.localhost:1",
+            "127.0.0.1:9092",
+            "127.8.8.8",
+            "[::1]:9092",
+            "kafka-1.example:9092",
+            "kafka-1.example.",
+            "10.0.0.5:80",
+        ] {
+            assert_eq!(refused("GET", "/", &[("host", host)]), None, "{host}");
+        }
+        for host in [
+            "evil.example",
+            "10.0.0.6:9092",
+            "localhost.evil.example",
+            "",
+            ":9092",
+            "localhost:x",
+            "127.0.0.1.evil.example:9092",
+            "[::2]:9092",
+        ] {
+            assert!(refused("GET", "/", &[("host", host)]).is_some(), "{host}");
+        }
+        assert!(refused("GET", "/", &[]).is_some());
+        assert!(refused("GET", "http://evil.example/", &[("host", "localhost")]).is_some());
+    }
+
+    #[test]
+    fn pages_of_others_are_refused() {
+        let host = ("host", "localhost:9092");
+        for (origin, let_in) in [
+            ("http://localhost:9092", true),
+            ("http://LocalHost:9092", true),
+            ("https://localhost:9092", true),
+            ("http://localhost:3000", false),
+            ("http://localhost", false),
+            ("http://evil.example:9092", false),
+            ("http://127.0.0.1:9092", false),
+            ("null", false),
+            ("", false),
+        ] {
+            let refusal = refused("GET", "/api/session", &[host, ("origin", origin)]);
+            assert_eq!(refusal.is_none(), let_in, "{origin}");
+        }
+        let behind_a_proxy = [("host", "kafka-1.example"), ("origin", "https://kafka-1.example")];
+        assert_eq!(refused("GET", "/", &behind_a_proxy), None);
+        for (site, let_in) in [
+            ("same-origin", true),
+            ("none", true),
+            ("same-site", false),
+            ("cross-site", false),
+        ] {
+            let refusal = refused("GET", "/api/record", &[host, ("sec-fetch-site", site)]);
+            assert_eq!(refusal.is_none(), let_in, "{site}");
+        }
+        assert_eq!(
+            refused("GET", "/", &[host, ("sec-fetch-site", "cross-site")]),
+            None,
+            "a link to the page"
+        );
+    }
+
+    #[test]
+    fn calls_say_that_they_are_meant() {
+        let host = ("host", "localhost:9092");
+        let (json, ours) = (
+            ("content-type", "application/json; charset=utf-8"),
+            ("ottla-console", "1"),
+        );
+        assert_eq!(refused("POST", "/api/a/b", &[host, json, ours]), None);
+        assert!(refused("POST", "/api/a/b", &[host, json]).is_some());
+        assert!(refused("POST", "/api/a/b", &[host, ours]).is_some());
+        assert!(refused("POST", "/api/a/b", &[host, ours, ("content-type", "text/plain")]).is_some());
+    }
+}

@@ -1,0 +1,82 @@
+//! The identity and permissions of a console user.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{ConnectInfo, State};
+use axum::http::{HeaderMap, HeaderValue, header};
+use axum::response::{IntoResponse, Response};
+use security::Principal;
+use serde::Serialize;
+
+use super::Console;
+use crate::control_plane::identity::NodeIdentity;
+
+/// How browsers log in at a listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Login {
+    /// No authentication.
+    None,
+    /// With a client certificate, if the browser presents one.
+    Certificate,
+    /// With name and password.
+    Password,
+    /// With a token of the identity provider.
+    Token,
+}
+
+impl Login {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Certificate => "certificate",
+            Self::Password => "password",
+            Self::Token => "token",
+        }
+    }
+}
+
+/// The broker details that the session endpoint reports.
+#[derive(Clone, Debug)]
+pub(crate) struct About {
+    pub(crate) identity: Arc<NodeIdentity>,
+    pub(crate) login: Login,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Session {
+    /// `null` for an anonymous user.
+    user: Option<String>,
+    access: &'static str,
+    login: &'static str,
+    version: &'static str,
+    broker_id: i32,
+    /// `null` until the broker knows it.
+    cluster_id: Option<String>,
+}
+
+/// `GET /api/session`.
+pub(super) async fn session(
+    State(console): State<Arc<Console>>,
+    ConnectInfo(address): ConnectInfo<SocketAddr>,
+    principal: Option<Extension<Principal>>,
+    headers: HeaderMap,
+) -> Response {
+    let About { identity, login } = &console.about;
+    let known = principal.map(|Extension(principal)| principal);
+    let session = Session {
+        user: known
+            .filter(|principal| *principal != Principal::anonymous())
+            .map(|user| user.to_string()),
+        access: console.rights.of(address.ip(), &headers).name(),
+        login: login.name(),
+        version: env!("CARGO_PKG_VERSION"),
+        broker_id: identity.node_id().get(),
+        cluster_id: identity.cluster_id().map(ToString::to_string),
+    };
+    let json = serde_json::to_vec(&session).expect("its keys are text");
+    let media_type = HeaderValue::from_static("application/json");
+    ([(header::CONTENT_TYPE, media_type)], json).into_response()
+}

@@ -1,0 +1,197 @@
+//! Reads a connection's requests one at a time. A large request is read only after memory is reserved for it.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, FutureExt};
+use futures::{Stream, StreamExt};
+use replication::BulkQueue;
+use tokio::io::AsyncRead;
+use tokio_util::codec::FramedRead;
+
+use super::frame::{Bounds, Cut, FrameDecoder, FrameError};
+use crate::clients::memory::{ClientMemory, Held};
+use server::listener::stall::Stall;
+
+/// The initial capacity of the read buffer.
+const CAPACITY: usize = 16 * 1024;
+/// Frames above this size, which exceeds a usual Produce request, are read piece by piece through the bulk queue. They
+/// fill newly allocated memory, which is slow.
+const BULK_FRAME: usize = 2 << 20;
+
+/// A client's stream of frames. It enforces the memory budget and times out a client that stalls while holding memory.
+pub(crate) struct Frames<R> {
+    cut: FramedRead<R, FrameDecoder>,
+    memory: ClientMemory,
+    bulk: BulkQueue,
+    /// The size of the incoming frame, if it is large.
+    size: usize,
+    /// The pending bulk queue turn for reading the next piece.
+    piece: Option<BoxFuture<'static, ()>>,
+    /// The pending memory reservation for a large frame. Nothing is read until it is granted.
+    turn: Option<BoxFuture<'static, Held>>,
+    coming: Option<PartialFrame>,
+}
+
+/// An undecoded request.
+#[derive(Debug)]
+pub(crate) struct Frame {
+    /// The frame without its length prefix.
+    pub(crate) bytes: Bytes,
+    /// The memory reservation, which must live as long as any data derived from the request.
+    pub(crate) held: Held,
+}
+
+/// A large frame that has its memory reservation and is still arriving.
+struct PartialFrame {
+    held: Held,
+    arrived: usize,
+    stall: Stall,
+}
+
+impl<R: AsyncRead> Frames<R> {
+    /// Creates a stream that rejects frames above `largest` bytes.
+    pub(crate) fn new(read: R, largest: usize, memory: ClientMemory, bulk: BulkQueue) -> Self {
+        Self {
+            cut: FramedRead::with_capacity(read, FrameDecoder::new(largest), CAPACITY),
+            memory,
+            bulk,
+            size: 0,
+            piece: None,
+            turn: None,
+            coming: None,
+        }
+    }
+
+    /// The underlying connection, for writing.
+    pub(crate) fn stream(&mut self) -> &mut R {
+        self.cut.get_mut()
+    }
+
+    /// Applies these bounds from the next frame on.
+    pub(crate) fn expect(&mut self, bounds: Bounds) {
+        self.cut.decoder_mut().expect(bounds);
+    }
+
+    /// Ready when the connection may be read once.
+    fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.size > BULK_FRAME {
+            let (bulk, size) = (self.bulk.clone(), self.size);
+            let turn = || async move { bulk.turn(size).await }.boxed();
+            ready!(self.piece.get_or_insert_with(turn).as_mut().poll(cx));
+            self.piece = None;
+        }
+        Poll::Ready(())
+    }
+
+    /// Ready with an error once the client has stalled in a large frame for too long.
+    fn poll_stall(&mut self, cx: &mut Context<'_>) -> Poll<FrameError> {
+        let Some(coming) = &mut self.coming else {
+            return Poll::Pending;
+        };
+        let arrived = self.cut.read_buffer().len();
+        if arrived != coming.arrived {
+            coming.arrived = arrived;
+            coming.stall.end();
+        }
+        let patience = || self.memory.patience();
+        coming.stall.poll(cx, patience).map(FrameError::Stalled)
+    }
+}
+
+impl<R: AsyncRead + Unpin> Stream for Frames<R> {
+    type Item = Result<Frame, FrameError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = &mut *self;
+        loop {
+            if let Some(turn) = &mut this.turn {
+                let held = ready!(turn.as_mut().poll(cx));
+                this.turn = None;
+                this.coming = Some(PartialFrame {
+                    held,
+                    arrived: 0,
+                    stall: Stall::default(),
+                });
+            }
+            ready!(this.poll_piece(cx));
+            let Poll::Ready(cut) = this.cut.poll_next_unpin(cx) else {
+                return this.poll_stall(cx).map(|error| Some(Err(error)));
+            };
+            match cut.transpose()? {
+                None => return Poll::Ready(None),
+                Some(Cut::PartialFrame(size)) => {
+                    this.size = size;
+                    this.turn = Some(this.memory.clone().for_request(size).boxed());
+                }
+                Some(Cut::Whole(bytes)) => {
+                    this.size = 0;
+                    let held = this.coming.take().map(|coming| coming.held);
+                    let held = held.unwrap_or_default();
+                    return Poll::Ready(Some(Ok(Frame { bytes, held })));
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::io::{AsyncWriteExt, duplex};
+
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn frame(size: usize) -> Vec<u8> {
+        let mut frame = vec![7; 4 + size];
+        frame[..4].copy_from_slice(&(size as i32).to_be_bytes());
+        frame
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_request_waits_until_another_one_is_answered() {
+        let memory = ClientMemory::new(4 * MIB);
+        let (theirs, ours) = duplex(MIB);
+        let (mut client, mut other) = (theirs, duplex(MIB));
+        let mut first = Frames::new(ours, 100 * MIB, memory.clone(), BulkQueue::default());
+        let mut second = Frames::new(other.1, 100 * MIB, memory.clone(), BulkQueue::default());
+        tokio::spawn(async move { client.write_all(&frame(3 * MIB)).await.map(|()| client) });
+        let writing = tokio::spawn(async move {
+            other.0.write_all(&frame(100)).await?;
+            other.0.write_all(&frame(2 * MIB)).await.map(|()| other.0)
+        });
+        let large = first.next().await.expect("a frame").expect("whole");
+        assert_eq!(memory.held(), 3 * MIB);
+        let small = second.next().await.expect("a frame").expect("whole");
+        assert_eq!(small.bytes.len(), 100, "small ones do not wait");
+        let waited = tokio::time::timeout(Duration::from_secs(60), second.next()).await;
+        assert!(waited.is_err(), "there is no memory");
+        drop(large);
+        let next = second.next().await.expect("a frame").expect("whole");
+        assert_eq!((next.bytes.len(), memory.held()), (2 * MIB, 2 * MIB));
+        drop(next);
+        assert_eq!(memory.held(), 0);
+        drop(writing.await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn half_a_request_is_kept_for_seconds() {
+        let memory = ClientMemory::new(64 * MIB);
+        let (mut client, ours) = duplex(MIB);
+        let mut frames = Frames::new(ours, 100 * MIB, memory.clone(), BulkQueue::default());
+        client
+            .write_all(&frame(30 * MIB)[..MIB])
+            .await
+            .expect("it is read");
+        let began = tokio::time::Instant::now();
+        let error = frames.next().await.expect("no end").expect_err("stalled");
+        assert!(error.to_string().contains("30s"), "{error}");
+        assert_eq!(began.elapsed().as_secs(), 30);
+        drop(frames);
+        assert_eq!(memory.held(), 0);
+    }
+}

@@ -1,0 +1,41 @@
+//! AddRaftVoter (key 80), version 0: adds a controller to the quorum (KIP-853), and responds once it is a voter.
+//! Forwarded to the active controller.
+
+use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, ApiKey};
+use protocol::{DirectoryId, ErrorCode, grpc::v1::AddVoterRequest};
+
+use crate::api::kafka::api::Api;
+use crate::api::kafka::dispatch::run;
+use crate::api::kafka::{Request, admin};
+use crate::config::HostPort;
+
+pub(crate) const API: Api = Api::new(ApiKey::AddRaftVoter, 0, 0, |request, body| {
+    run(request, body, handle)
+});
+
+async fn handle(request: Request, message: AddRaftVoterRequest) -> AddRaftVoterResponse {
+    let (timeout_ms, deadline) = admin::deadline(message.timeout_ms);
+    // Ottla's controllers have one listener.
+    let (code, text) = match message.listeners.first() {
+        None => {
+            let why = format!("controller {} has no listener", message.voter_id);
+            admin::refusal(ErrorCode::InvalidRequest, why)
+        }
+        Some(listener) => {
+            let add = AddVoterRequest {
+                address: HostPort::new(listener.host.as_str(), listener.port).to_string(),
+                node_id: Some(message.voter_id),
+                directory_id: DirectoryId(message.voter_directory_id).to_vec().into(),
+                timeout_ms,
+            };
+            let cluster_id = message.cluster_id.as_deref();
+            match request.service.add_voter(cluster_id, add, deadline).await {
+                Ok(added) => admin::outcome(added.error),
+                Err(error) => admin::failure(&error),
+            }
+        }
+    };
+    AddRaftVoterResponse::default()
+        .with_error_code(code)
+        .with_error_message(text)
+}

@@ -1,0 +1,115 @@
+//! ApiVersions (key 18), versions 0–4: lists the APIs and versions that this broker serves.
+//!
+//! It works before any other request on a connection. A version above 4 gets a version 0 response with
+//! `UNSUPPORTED_VERSION` and the supported range of ApiVersions. The response header is always version 0 (KIP-511).
+//! Feature levels (KIP-584) are included from version 3.
+
+use kafka_protocol::{
+    messages::{
+        ApiKey, ApiVersionsRequest, ApiVersionsResponse,
+        api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey},
+    },
+    protocol::StrBytes,
+};
+use protocol::{
+    ErrorCode, Offset,
+    features::{SUPPORTED, Supported},
+};
+
+use crate::api::kafka::api::{APIS, Api};
+use crate::api::kafka::dispatch::run;
+use crate::api::kafka::request::{EncodeError, encode};
+use crate::api::kafka::{Answer, Request};
+
+pub(crate) const API: Api = Api::new(ApiKey::ApiVersions, 0, 4, |request, body| {
+    run(request, body, handle)
+});
+
+async fn handle(request: Request, message: ApiVersionsRequest) -> ApiVersionsResponse {
+    let response = ApiVersionsResponse::default();
+    if request.version >= 3
+        && !(is_software_name(&message.client_software_name)
+            && is_software_name(&message.client_software_version))
+    {
+        return response.with_error_code(ErrorCode::InvalidRequest.code());
+    }
+    let response = response.with_api_keys(APIS.iter().copied().map(advertised).collect());
+    if request.version < 3 {
+        return response;
+    }
+    let view = request.service.view();
+    let (offset, features) = view.nodes().features();
+    // Version 3 clients treat a minimum level of 0 as an error.
+    let told = SUPPORTED
+        .iter()
+        .filter(|feature| feature.min > 0 || request.version >= 4);
+    response
+        .with_supported_features(told.map(supported).collect())
+        .with_finalized_features_epoch(offset.map_or(-1, Offset::get))
+        .with_finalized_features(features.map(finalized).collect())
+}
+
+/// The response to an unsupported request version.
+pub(crate) fn unsupported(correlation_id: i32) -> Result<Answer, EncodeError> {
+    let response = ApiVersionsResponse::default()
+        .with_error_code(ErrorCode::UnsupportedVersion.code())
+        .with_api_keys(vec![advertised(API)]);
+    encode(correlation_id, 0, 0, &response)
+}
+
+fn advertised(api: Api) -> ApiVersion {
+    ApiVersion::default()
+        .with_api_key(api.key as i16)
+        .with_min_version(api.advertised_from)
+        .with_max_version(api.to)
+}
+
+fn supported(known: &Supported) -> SupportedFeatureKey {
+    SupportedFeatureKey::default()
+        .with_name(StrBytes::from_static_str(known.name))
+        .with_min_version(known.min)
+        .with_max_version(known.max)
+}
+
+fn finalized((name, &level): (&String, &i16)) -> FinalizedFeatureKey {
+    FinalizedFeatureKey::default()
+        .with_name(StrBytes::from_string(name.clone()))
+        .with_min_version_level(level)
+        .with_max_version_level(level)
+}
+
+/// KIP-511: begins and ends with a letter or digit, with `-` and `.` between.
+fn is_software_name(name: &str) -> bool {
+    let bytes = name.as_bytes();
+    let ends = |b: Option<&u8>| b.is_some_and(u8::is_ascii_alphanumeric);
+    ends(bytes.first())
+        && ends(bytes.last())
+        && bytes
+            .iter()
+            .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn software_names_follow_kip_511() {
+        for good in ["a", "apache-kafka-java", "2.15.0", "librdkafka"] {
+            assert!(is_software_name(good), "{good}");
+        }
+        for bad in ["", "-a", "a-", "a b", "a_b", "ä"] {
+            assert!(!is_software_name(bad), "{bad}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_version_is_answered_in_version_0() {
+        let bytes = unsupported(5).expect("encodes").chunks.concat();
+        // length, correlation id, error 35, one key: 18, 0–4.
+        assert_eq!(
+            bytes,
+            [0, 0, 0, 16, 0, 0, 0, 5, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 4]
+        );
+    }
+}

@@ -1,0 +1,44 @@
+//! EndTxn (key 26), versions 0–5: commits or aborts a transaction. From version 5, the response carries the producer's
+//! next epoch (KIP-890).
+//!
+//! The response is sent once the decision is committed. Markers are written to the partitions afterwards.
+
+use coordinator::transaction::Producer;
+use kafka_protocol::messages::{ApiKey, EndTxnRequest, EndTxnResponse};
+use protocol::batch::{TransactionEnd, TransactionVersion};
+use protocol::{ProducerEpoch, ProducerId};
+
+use crate::api::kafka::api::Api;
+use crate::api::kafka::dispatch::run;
+use crate::api::kafka::{Request, known_codes};
+
+pub(crate) const API: Api = Api::new(ApiKey::EndTxn, 0, 5, |request, body| run(request, body, handle));
+
+async fn handle(request: Request, message: EndTxnRequest) -> EndTxnResponse {
+    let producer = Producer {
+        id: ProducerId(message.producer_id.0),
+        epoch: ProducerEpoch(message.producer_epoch),
+    };
+    let end = if message.committed {
+        TransactionEnd::Commit
+    } else {
+        TransactionEnd::Abort
+    };
+    let version = if request.version >= 5 {
+        TransactionVersion::V2
+    } else {
+        TransactionVersion::V1
+    };
+    let id = message.transactional_id.as_str().into();
+    let ended = request.service.end_transaction(id, producer, end, version).await;
+    match ended {
+        Ok(next) if version == TransactionVersion::V2 => EndTxnResponse::default()
+            .with_producer_id(next.id.get().into())
+            .with_producer_epoch(next.epoch.0),
+        Ok(_) => EndTxnResponse::default(),
+        Err(error) => {
+            let error = known_codes::for_version(request.key, request.version, error);
+            EndTxnResponse::default().with_error_code(error.code())
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! ListOffsets (key 2), versions 1–10: looks up partitions' earliest offsets, latest offsets or offsets by timestamp.
+//!
+//! Special timestamps: −1 latest, −2 earliest, −3 the record with the largest timestamp (from version 7), −4 earliest
+//! local (from 8; everything is local), −5 latest tiered (from 9; nothing is tiered).
+
+use kafka_protocol::messages::{
+    ApiKey, ListOffsetsRequest, ListOffsetsResponse,
+    list_offsets_request::ListOffsetsPartition,
+    list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
+};
+use protocol::{ErrorCode, LeaderEpoch, PartitionIndex};
+use replication::Isolation;
+
+use crate::api::kafka::api::Api;
+use crate::api::kafka::dispatch::run;
+use crate::api::kafka::topic_ref::TopicRef;
+use crate::api::kafka::{Request, known_codes};
+use crate::service::{FoundOffset, OffsetAt};
+
+pub(crate) const API: Api = Api::new(ApiKey::ListOffsets, 1, 10, |request, body| {
+    run(request, body, handle)
+});
+
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+
+async fn handle(request: Request, message: ListOffsetsRequest) -> ListOffsetsResponse {
+    let isolation = if message.isolation_level == 1 {
+        Isolation::ReadCommitted
+    } else {
+        Isolation::ReadUncommitted
+    };
+    let mut topics = Vec::with_capacity(message.topics.len());
+    for topic in message.topics {
+        let reference = TopicRef::Name(topic.name.to_string());
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for partition in &topic.partitions {
+            let index = partition.partition_index;
+            let answer = match find(&request, &reference, partition, isolation).await {
+                Ok(Some(found)) => ListOffsetsPartitionResponse::default()
+                    .with_timestamp(found.timestamp.unwrap_or(-1))
+                    .with_offset(found.offset.get())
+                    // Older versions have no field for it.
+                    .with_leader_epoch(if request.version >= 4 {
+                        LeaderEpoch::to_wire(found.epoch)
+                    } else {
+                        -1
+                    }),
+                Ok(None) => nothing(ErrorCode::None),
+                Err(error) => nothing(known_codes::for_version(request.key, request.version, error)),
+            };
+            partitions.push(answer.with_partition_index(index));
+        }
+        topics.push(
+            ListOffsetsTopicResponse::default()
+                .with_name(topic.name)
+                .with_partitions(partitions),
+        );
+    }
+    ListOffsetsResponse::default().with_topics(topics)
+}
+
+fn nothing(error: ErrorCode) -> ListOffsetsPartitionResponse {
+    ListOffsetsPartitionResponse::default()
+        .with_error_code(error.code())
+        .with_timestamp(-1)
+        .with_offset(-1)
+        .with_leader_epoch(-1)
+}
+
+async fn find(
+    request: &Request,
+    topic: &TopicRef,
+    partition: &ListOffsetsPartition,
+    isolation: Isolation,
+) -> Result<Option<FoundOffset>, ErrorCode> {
+    let at = match (partition.timestamp, request.version) {
+        (LATEST, _) => OffsetAt::Latest,
+        (EARLIEST, _) => OffsetAt::Earliest,
+        (MAX_TIMESTAMP, 7..) => OffsetAt::MaxTimestamp,
+        (EARLIEST_LOCAL, 8..) => OffsetAt::Earliest,
+        (LATEST_TIERED, 9..) => return Ok(None),
+        (timestamp @ 0.., _) => OffsetAt::Timestamp(timestamp),
+        _ => return Err(ErrorCode::UnsupportedVersion),
+    };
+    let index = PartitionIndex(partition.partition_index);
+    let current = LeaderEpoch::from_wire(partition.current_leader_epoch);
+    request
+        .service
+        .find_offset(topic, index, at, isolation, current)
+        .await
+}

@@ -1,0 +1,133 @@
+//! OffsetFetch (key 9), versions 1–9: returns a group's committed offsets, or several groups' from version 8. Version 1
+//! has only per-partition errors, versions 2 to 7 add a top-level error, and later versions have one per group. From
+//! version 2, null topics mean all topics.
+//!
+//! Any broker serves any group, by proxying the request to the coordinator if necessary.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use kafka_protocol::messages::{
+    ApiKey, GroupId, OffsetFetchRequest, OffsetFetchResponse,
+    offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics},
+    offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchResponseTopic},
+};
+use tokio::time::Instant;
+
+use crate::api::kafka::api::Api;
+use crate::api::kafka::dispatch::run;
+use crate::api::kafka::{Request, group_call};
+
+pub(crate) const API: Api = Api::new(ApiKey::OffsetFetch, 1, 9, |request, body| {
+    run(request, body, handle)
+});
+
+/// How long a proxied request looks for the coordinator. This is about the duration of a coordinator failover. The
+/// client's heartbeats queue behind the request in the meantime.
+const LOOK_FOR: Duration = Duration::from_secs(1);
+
+async fn handle(request: Request, message: OffsetFetchRequest) -> OffsetFetchResponse {
+    let require_stable = message.require_stable;
+    let deadline = Instant::now() + LOOK_FOR;
+    if request.version >= 8 {
+        // Return a group's complete offsets only once, even if they are requested repeatedly.
+        let mut whole = HashSet::new();
+        let groups: Vec<OffsetFetchRequestGroup> = message
+            .groups
+            .into_iter()
+            .filter(|group| group.topics.is_some() || whole.insert(group.group_id.clone()))
+            .collect();
+        let again = named_again(&groups);
+        let asked = groups.into_iter().map(|group| {
+            let relayed = !again.contains(&group.group_id);
+            let (service, relay_until) = (&request.service, relayed.then_some(deadline));
+            service.fetch_offsets(request.version, group, require_stable, relay_until)
+        });
+        let groups = group_call::each(asked).await;
+        return OffsetFetchResponse::default().with_groups(groups);
+    }
+    let topics: Option<Vec<OffsetFetchRequestTopics>> = message.topics.map(|topics| {
+        topics
+            .into_iter()
+            .map(|topic| {
+                OffsetFetchRequestTopics::default()
+                    .with_name(topic.name)
+                    .with_partition_indexes(topic.partition_indexes)
+            })
+            .collect()
+    });
+    let group = OffsetFetchRequestGroup::default()
+        .with_group_id(message.group_id)
+        .with_topics(topics.clone());
+    let service = &request.service;
+    let fetched = service
+        .fetch_offsets(request.version, group, require_stable, Some(deadline))
+        .await;
+    if fetched.error_code != 0 && request.version < 2 {
+        return OffsetFetchResponse::default()
+            .with_topics(all_failed(topics.unwrap_or_default(), fetched.error_code));
+    }
+    OffsetFetchResponse::default()
+        .with_error_code(fetched.error_code)
+        .with_topics(fetched.topics.into_iter().map(single).collect())
+}
+
+/// The groups that appear more than once in the request, which no real client sends. They are not proxied, because a
+/// response is many times larger than its entry, and proxied responses share no memory.
+fn named_again(groups: &[OffsetFetchRequestGroup]) -> HashSet<GroupId> {
+    let mut named = HashSet::new();
+    let again = groups.iter().filter(|group| !named.insert(&group.group_id));
+    again.map(|group| group.group_id.clone()).collect()
+}
+
+/// Converts a topic to the single-group format used before version 8.
+fn single(
+    topic: kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics,
+) -> OffsetFetchResponseTopic {
+    let partitions = topic.partitions.into_iter().map(|partition| {
+        OffsetFetchResponsePartition::default()
+            .with_partition_index(partition.partition_index)
+            .with_committed_offset(partition.committed_offset)
+            .with_committed_leader_epoch(partition.committed_leader_epoch)
+            .with_metadata(partition.metadata)
+            .with_error_code(partition.error_code)
+    });
+    OffsetFetchResponseTopic::default()
+        .with_name(topic.name)
+        .with_partitions(partitions.collect())
+}
+
+/// The version 1 response for a top-level error, which is repeated for every partition.
+fn all_failed(topics: Vec<OffsetFetchRequestTopics>, code: i16) -> Vec<OffsetFetchResponseTopic> {
+    let failed = topics.into_iter().map(|topic| {
+        let partitions = topic.partition_indexes.into_iter().map(|index| {
+            OffsetFetchResponsePartition::default()
+                .with_partition_index(index)
+                .with_committed_offset(-1)
+                .with_metadata(Some(kafka_protocol::protocol::StrBytes::new()))
+                .with_error_code(code)
+        });
+        OffsetFetchResponseTopic::default()
+            .with_name(topic.name)
+            .with_partitions(partitions.collect())
+    });
+    failed.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::protocol::StrBytes;
+
+    use super::*;
+
+    #[test]
+    fn groups_with_several_entries_are_told_from_others() {
+        let group = |name: &'static str| {
+            OffsetFetchRequestGroup::default().with_group_id(GroupId(StrBytes::from_static_str(name)))
+        };
+        assert!(named_again(&[]).is_empty());
+        assert!(named_again(&[group("a"), group("b")]).is_empty());
+        let again = named_again(&[group("a"), group("b"), group("a"), group("a")]);
+        assert_eq!(again, HashSet::from([GroupId(StrBytes::from_static_str("a"))]));
+    }
+}

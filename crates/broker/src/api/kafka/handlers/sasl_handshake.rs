@@ -1,0 +1,17 @@
+//! SaslHandshake (key 17), versions 0–1, when no authentication is expected: on listeners without SASL, or from
+//! authenticated clients. `kafka/login.rs` handles the SASL exchange itself.
+
+use kafka_protocol::messages::{ApiKey, SaslHandshakeRequest, SaslHandshakeResponse};
+use protocol::ErrorCode;
+
+use crate::api::kafka::Request;
+use crate::api::kafka::api::Api;
+use crate::api::kafka::dispatch::run;
+
+pub(crate) const API: Api = Api::new(ApiKey::SaslHandshake, 0, 1, |request, body| {
+    run(request, body, handle)
+});
+
+async fn handle(_: Request, _: SaslHandshakeRequest) -> SaslHandshakeResponse {
+    SaslHandshakeResponse::default().with_error_code(ErrorCode::IllegalSaslState.code())
+}

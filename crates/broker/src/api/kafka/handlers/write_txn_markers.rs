@@ -1,0 +1,86 @@
+//! WriteTxnMarkers (key 27), version 1: ends transactions in partitions that this broker leads.
+//!
+//! Kafka uses this API between brokers. Here it serves `kafka-transactions.sh abort`, which ends transactions unknown
+//! to any coordinator. Markers are validated by transaction protocol V1, in which they carry the same epoch as the
+//! data.
+
+use std::time::Duration;
+
+use kafka_protocol::messages::{
+    ApiKey, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+    write_txn_markers_request::WritableTxnMarker,
+    write_txn_markers_response::{
+        WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+    },
+};
+use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
+use protocol::{CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
+use replication::EndTransaction;
+use tokio::time::Instant;
+
+use crate::api::kafka::Request;
+use crate::api::kafka::api::Api;
+use crate::api::kafka::dispatch::run;
+use crate::service::{TopicRef, WrittenMarker};
+
+pub(crate) const API: Api = Api::new(ApiKey::WriteTxnMarkers, 1, 1, |request, body| {
+    run(request, body, handle)
+});
+
+/// The request has no timeout field, so this matches how long Kafka's tools wait.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+async fn handle(request: Request, message: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+    let timestamp = request.service.timestamp();
+    let markers = message.markers.iter().flat_map(|marker| {
+        let end = end_of(marker, timestamp);
+        marker.topics.iter().flat_map(move |topic| {
+            topic
+                .partition_indexes
+                .iter()
+                .map(move |&partition| WrittenMarker {
+                    topic: TopicRef::Name(topic.name.to_string()),
+                    partition: PartitionIndex(partition),
+                    end,
+                })
+        })
+    });
+    let deadline = Instant::now() + PATIENCE;
+    let written = request.service.write_markers(markers.collect(), deadline).await;
+    let mut written = written.into_iter();
+    let markers = message.markers.into_iter().map(|marker| {
+        let topics = marker.topics.into_iter().map(|topic| {
+            let partitions = topic.partition_indexes.into_iter().zip(&mut written);
+            let partitions = partitions.map(|(partition, written)| {
+                WritableTxnMarkerPartitionResult::default()
+                    .with_partition_index(partition)
+                    .with_error_code(written.err().unwrap_or(ErrorCode::None).code())
+            });
+            WritableTxnMarkerTopicResult::default()
+                .with_partitions(partitions.collect())
+                .with_name(topic.name)
+        });
+        WritableTxnMarkerResult::default()
+            .with_producer_id(marker.producer_id)
+            .with_topics(topics.collect())
+    });
+    WriteTxnMarkersResponse::default().with_markers(markers.collect())
+}
+
+fn end_of(marker: &WritableTxnMarker, timestamp: i64) -> EndTransaction {
+    let end = if marker.transaction_result {
+        TransactionEnd::Commit
+    } else {
+        TransactionEnd::Abort
+    };
+    EndTransaction {
+        producer_id: ProducerId(marker.producer_id.0),
+        producer_epoch: ProducerEpoch(marker.producer_epoch),
+        marker: EndMarker {
+            end,
+            coordinator_epoch: CoordinatorEpoch(marker.coordinator_epoch),
+        },
+        version: TransactionVersion::V1,
+        timestamp,
+    }
+}

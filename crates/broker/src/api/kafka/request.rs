@@ -1,0 +1,101 @@
+//! The request context passed to handlers, and the encoded response.
+
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::{
+    messages::ApiKey,
+    protocol::{Encodable, HeaderVersion},
+};
+use parking_lot::Mutex;
+use storage::{FileRange, Transfer};
+
+use super::rejected_batches::RefusedBatches;
+use crate::service::Service;
+
+/// The context that a handler receives with the decoded request.
+#[derive(Clone, Debug)]
+pub(crate) struct Request {
+    /// The operations available to the sender.
+    pub(crate) service: Service,
+    /// The API.
+    pub(crate) key: ApiKey,
+    /// The API version that the client chose.
+    pub(crate) version: i16,
+    /// Echoed in the response.
+    pub(crate) correlation_id: i32,
+    /// How the connection sends records.
+    pub(crate) transfer: Transfer,
+    /// The connection's batches that failed with a retriable error.
+    pub(crate) refused_batches: Arc<Mutex<RefusedBatches>>,
+}
+
+/// An encoded response, including its length prefix. Record batches are separate chunks, so that they are written
+/// without another copy.
+#[derive(Debug, Default)]
+pub(crate) struct Answer {
+    /// The in-memory chunks, in order.
+    pub(crate) chunks: Vec<Bytes>,
+    /// Records that are still in their files, in order, each with the index of the chunk that it goes before.
+    pub(crate) files: Vec<(usize, FileRange)>,
+    /// Whether to close the connection after writing the response.
+    pub(crate) close: bool,
+}
+
+impl Answer {
+    /// The total size in bytes.
+    pub(crate) fn size(&self) -> usize {
+        let in_files = self.files.iter().map(|(_, range)| range.remaining());
+        self.chunks.iter().map(Bytes::len).chain(in_files).sum()
+    }
+}
+
+/// A response could not be encoded in the request's version. This is a bug in the handler.
+#[derive(Debug, thiserror::Error)]
+#[error("answer cannot be encoded in version {version}: {reason}")]
+pub(crate) struct EncodeError {
+    /// The request's version.
+    pub(crate) version: i16,
+    /// The codec's error message.
+    pub(crate) reason: String,
+}
+
+impl Request {
+    /// Encodes `message` as the response, in the request's version.
+    pub(crate) fn answer<M: Encodable + HeaderVersion>(&self, message: &M) -> Result<Answer, EncodeError> {
+        encode(
+            self.correlation_id,
+            self.version,
+            M::header_version(self.version),
+            message,
+        )
+    }
+}
+
+/// Frames `message` as length, correlation id, empty tagged fields (in flexible header versions) and body.
+pub(crate) fn encode<M: Encodable>(
+    correlation_id: i32,
+    version: i16,
+    header_version: i16,
+    message: &M,
+) -> Result<Answer, EncodeError> {
+    let mut bytes = BytesMut::with_capacity(256);
+    bytes.put_i32(0);
+    bytes.put_i32(correlation_id);
+    if header_version >= 1 {
+        bytes.put_u8(0);
+    }
+    message.encode(&mut bytes, version).map_err(|error| EncodeError {
+        version,
+        reason: error.to_string(),
+    })?;
+    let length = i32::try_from(bytes.len() - 4).map_err(|_| EncodeError {
+        version,
+        reason: format!("{} bytes are too many", bytes.len()),
+    })?;
+    bytes[..4].copy_from_slice(&length.to_be_bytes());
+    Ok(Answer {
+        chunks: vec![bytes.freeze()],
+        ..Answer::default()
+    })
+}

@@ -1,0 +1,239 @@
+//! Sets the throttle time in responses to clients that exceed a quota.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use kafka_protocol::messages::{ApiKey, ProduceResponse};
+use kafka_protocol::protocol::{Decodable, HeaderVersion};
+use security::quota::Given;
+
+use super::fetch_encoder::{self, Fetched};
+use super::request::{Answer, EncodeError, encode};
+
+/// Length and correlation id, which come before the body.
+const HEADER: usize = 8;
+
+/// The request that a response belongs to.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ThrottledRequest {
+    pub(super) api: ApiKey,
+    pub(super) version: i16,
+    pub(super) correlation_id: i32,
+}
+
+/// Writes the throttle time into a response. A withheld Fetch response is replaced by an empty one.
+pub(super) fn tell(answered: ThrottledRequest, answer: Answer, given: Given) -> Result<Answer, EncodeError> {
+    let answer = match given {
+        Given::Now(wait) if wait.is_zero() => return Ok(answer),
+        Given::Now(_) => answer,
+        Given::Later(_) => {
+            fetch_encoder::encode(answered.correlation_id, answered.version, Fetched::default())
+        }
+    };
+    let wait_ms = milliseconds(given.wait());
+    if answered.api == ApiKey::Produce {
+        return tell_producer(answered, answer, wait_ms);
+    }
+    let Some(at) = place(answered.api, answered.version) else {
+        return Ok(answer);
+    };
+    let mut answer = answer;
+    if let Some(first) = answer.chunks.first_mut()
+        && first.len() >= at + 4
+    {
+        let mut bytes = BytesMut::from(&first[..]);
+        bytes[at..at + 4].copy_from_slice(&wait_ms.to_be_bytes());
+        *first = bytes.freeze();
+    }
+    Ok(answer)
+}
+
+/// Converts to milliseconds, rounding up so that the client does not return early and get throttled again.
+fn milliseconds(wait: Duration) -> i32 {
+    let up = wait.as_nanos().div_ceil(1_000_000);
+    i32::try_from(up).unwrap_or(i32::MAX)
+}
+
+/// Re-encodes a Produce response, in which the throttle time is the last field.
+fn tell_producer(answered: ThrottledRequest, answer: Answer, wait_ms: i32) -> Result<Answer, EncodeError> {
+    let ThrottledRequest {
+        version,
+        correlation_id,
+        ..
+    } = answered;
+    let header_version = ProduceResponse::header_version(version);
+    let bytes = answer.chunks.concat();
+    let mut body = &bytes[HEADER + usize::from(header_version > 0)..];
+    let response = ProduceResponse::decode(&mut body, version).map_err(|error| EncodeError {
+        version,
+        reason: error.to_string(),
+    })?;
+    let response = response.with_throttle_time_ms(wait_ms);
+    encode(correlation_id, version, header_version, &response)
+}
+
+/// The byte position of `throttle_time_ms` in a response. `None` if the field is absent or has no fixed position; the
+/// client is then throttled without being told.
+fn place(api: ApiKey, version: i16) -> Option<usize> {
+    let (since, at) = match api {
+        ApiKey::Produce
+        | ApiKey::ApiVersions
+        | ApiKey::WriteTxnMarkers
+        | ApiKey::DescribeQuorum
+        | ApiKey::SaslHandshake
+        | ApiKey::SaslAuthenticate => return None,
+        ApiKey::Fetch
+        | ApiKey::FindCoordinator
+        | ApiKey::Heartbeat
+        | ApiKey::LeaveGroup
+        | ApiKey::SyncGroup
+        | ApiKey::DescribeGroups
+        | ApiKey::ListGroups
+        | ApiKey::DeleteTopics => (1, 0),
+        ApiKey::ListOffsets | ApiKey::JoinGroup | ApiKey::CreateTopics | ApiKey::OffsetForLeaderEpoch => {
+            (2, 0)
+        }
+        ApiKey::Metadata | ApiKey::OffsetCommit | ApiKey::OffsetFetch => (3, 0),
+        // The field follows the error code.
+        ApiKey::OffsetDelete => (0, 2),
+        _ => (0, 0),
+    };
+    let header = HEADER + usize::from(api.response_header_version(version) > 0);
+    (version >= since).then_some(header + at)
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::fetch_response::FetchableTopicResponse;
+    use kafka_protocol::messages::*;
+    use kafka_protocol::protocol::Encodable;
+
+    use super::*;
+    use crate::api::kafka::api::APIS;
+
+    const WAIT: Duration = Duration::from_millis(0x0102_0304);
+
+    fn told<M: Encodable + HeaderVersion>(api: ApiKey, version: i16, without: &M, with: &M) -> Option<()> {
+        let encoded = |message: &M| encode(7, version, M::header_version(version), message).ok();
+        let answered = ThrottledRequest {
+            api,
+            version,
+            correlation_id: 7,
+        };
+        let answer = tell(answered, encoded(without)?, Given::Now(WAIT)).expect("encodes");
+        assert_eq!(
+            answer.chunks.concat(),
+            encoded(with)?.chunks.concat(),
+            "{api:?} {version}"
+        );
+        Some(())
+    }
+
+    macro_rules! responses {
+        ($($api:ident => $response:ident,)*) => {
+            fn check(api: ApiKey, version: i16) -> Option<()> {
+                match api {
+                    $(ApiKey::$api => {
+                        let without = $response::default();
+                        let with = without.clone().with_throttle_time_ms(0x0102_0304);
+                        told(api, version, &without, &with)
+                    })*
+                    // These have no such field, or not at a fixed place.
+                    ApiKey::ApiVersions
+                    | ApiKey::WriteTxnMarkers
+                    | ApiKey::DescribeQuorum
+                    | ApiKey::SaslHandshake
+                    | ApiKey::SaslAuthenticate => Some(()),
+                    other => panic!("this test does not know {other:?}"),
+                }
+            }
+        };
+    }
+
+    responses! {
+        Produce => ProduceResponse,
+        Fetch => FetchResponse,
+        ListOffsets => ListOffsetsResponse,
+        Metadata => MetadataResponse,
+        OffsetCommit => OffsetCommitResponse,
+        OffsetFetch => OffsetFetchResponse,
+        FindCoordinator => FindCoordinatorResponse,
+        JoinGroup => JoinGroupResponse,
+        Heartbeat => HeartbeatResponse,
+        LeaveGroup => LeaveGroupResponse,
+        SyncGroup => SyncGroupResponse,
+        DescribeGroups => DescribeGroupsResponse,
+        ListGroups => ListGroupsResponse,
+        CreateTopics => CreateTopicsResponse,
+        DeleteTopics => DeleteTopicsResponse,
+        DeleteRecords => DeleteRecordsResponse,
+        InitProducerId => InitProducerIdResponse,
+        OffsetForLeaderEpoch => OffsetForLeaderEpochResponse,
+        AddPartitionsToTxn => AddPartitionsToTxnResponse,
+        AddOffsetsToTxn => AddOffsetsToTxnResponse,
+        EndTxn => EndTxnResponse,
+        TxnOffsetCommit => TxnOffsetCommitResponse,
+        DescribeAcls => DescribeAclsResponse,
+        CreateAcls => CreateAclsResponse,
+        DeleteAcls => DeleteAclsResponse,
+        DescribeConfigs => DescribeConfigsResponse,
+        AlterConfigs => AlterConfigsResponse,
+        AlterReplicaLogDirs => AlterReplicaLogDirsResponse,
+        DescribeLogDirs => DescribeLogDirsResponse,
+        CreatePartitions => CreatePartitionsResponse,
+        DeleteGroups => DeleteGroupsResponse,
+        ElectLeaders => ElectLeadersResponse,
+        IncrementalAlterConfigs => IncrementalAlterConfigsResponse,
+        AlterPartitionReassignments => AlterPartitionReassignmentsResponse,
+        ListPartitionReassignments => ListPartitionReassignmentsResponse,
+        OffsetDelete => OffsetDeleteResponse,
+        DescribeClientQuotas => DescribeClientQuotasResponse,
+        AlterClientQuotas => AlterClientQuotasResponse,
+        DescribeUserScramCredentials => DescribeUserScramCredentialsResponse,
+        AlterUserScramCredentials => AlterUserScramCredentialsResponse,
+        UpdateFeatures => UpdateFeaturesResponse,
+        DescribeCluster => DescribeClusterResponse,
+        DescribeProducers => DescribeProducersResponse,
+        UnregisterBroker => UnregisterBrokerResponse,
+        DescribeTransactions => DescribeTransactionsResponse,
+        ListTransactions => ListTransactionsResponse,
+        ConsumerGroupHeartbeat => ConsumerGroupHeartbeatResponse,
+        ConsumerGroupDescribe => ConsumerGroupDescribeResponse,
+        ListConfigResources => ListConfigResourcesResponse,
+        DescribeTopicPartitions => DescribeTopicPartitionsResponse,
+        AddRaftVoter => AddRaftVoterResponse,
+        RemoveRaftVoter => RemoveRaftVoterResponse,
+    }
+
+    #[test]
+    fn every_answer_tells_where_it_can() {
+        for api in APIS {
+            for version in api.served_from..=api.to {
+                assert!(
+                    check(api.key, version).is_some(),
+                    "{:?} {version} does not encode",
+                    api.key
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn an_answer_that_is_held_back_is_empty() {
+        let full = encode(
+            7,
+            12,
+            1,
+            &FetchResponse::default().with_responses(vec![FetchableTopicResponse::default()]),
+        );
+        let answered = ThrottledRequest {
+            api: ApiKey::Fetch,
+            version: 12,
+            correlation_id: 7,
+        };
+        let held = tell(answered, full.expect("encodes"), Given::Later(WAIT)).expect("encodes");
+        let empty = FetchResponse::default().with_throttle_time_ms(0x0102_0304);
+        let empty = encode(7, 12, 1, &empty).expect("encodes");
+        assert_eq!(held.chunks.concat(), empty.chunks.concat());
+    }
+}

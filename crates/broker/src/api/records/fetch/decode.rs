@@ -1,0 +1,392 @@
+//! Decodes stored record batches into records for gRPC clients.
+
+use std::io::{BufReader, Read};
+
+use bytes::Bytes;
+use prost::Message;
+use protocol::batch::{self, BatchHeader, Compression, TimestampType};
+use protocol::grpc::v1::{FetchedRecord, RecordHeader};
+use protocol::records::{Deltas, OpenBounds, RecordView, RecordWalk, Span, WalkError, open};
+use protocol::{LeaderEpoch, Offset};
+
+/// The overhead in bytes assumed for each message, record and header.
+const FRAMING: usize = 32;
+/// The maximum uncompressed size of a returned record, which is held in memory in full.
+const RECORD_BYTES: usize = 64 << 20;
+/// The per-header overhead that counts towards that limit.
+const HEADER_BYTES: usize = 64;
+
+/// Records of one batch that go into one message.
+#[derive(Debug, PartialEq)]
+pub(super) struct Part {
+    pub(super) records: Vec<FetchedRecord>,
+    /// The offset after the last record, or after the batch if the batch is finished.
+    pub(super) next: Offset,
+    /// The epoch in which the batch was written.
+    pub(super) epoch: LeaderEpoch,
+    /// An upper bound on the records' encoded size.
+    pub(super) bytes: usize,
+    /// Whether this is the batch's last part.
+    pub(super) ends_batch: bool,
+}
+
+/// A stored batch is corrupt, or has a record that is too large to return.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::api::records) enum Undecodable {
+    /// The batch header is invalid.
+    #[error(transparent)]
+    Batch(#[from] batch::BatchError),
+    /// The records cannot be decoded.
+    #[error(transparent)]
+    Records(#[from] WalkError),
+    /// A record is valid but too large.
+    #[error("a record takes more than {RECORD_BYTES} bytes with its headers")]
+    TooLarge,
+}
+
+impl Undecodable {
+    /// Whether the cause is size rather than corruption.
+    pub(super) fn is_too_large(&self) -> bool {
+        matches!(
+            self,
+            Self::TooLarge | Self::Records(WalkError::RecordTooLarge { .. })
+        )
+    }
+}
+
+/// Iterates over a batch's records, decompressing as it goes.
+pub(in crate::api::records) type Walk = RecordWalk<BufReader<Box<dyn Read + Send>>>;
+
+/// Parses a batch's header and opens its records. The walk is `None` if the batch has no records for clients.
+pub(in crate::api::records) fn open_walk(batch: &Bytes) -> Result<(BatchHeader, Option<Walk>), Undecodable> {
+    let header = BatchHeader::parse(batch)?;
+    // Clients never see control records, and a batch emptied by compaction has nothing to decompress.
+    if header.is_control() || header.record_count == 0 {
+        return Ok((header, None));
+    }
+    let stored = batch.slice(batch::HEADER_LEN..header.size);
+    let opened = open(header.compression()?, stored, OpenBounds::STORED).map_err(WalkError::from)?;
+    let walk = RecordWalk::keeping(opened, &header, Deltas::Ascending);
+    Ok((header, Some(walk.with_records_of(RECORD_BYTES as u64))))
+}
+
+/// A batch that is returned in parts. It is decompressed and decoded once, however many parts it has. At most one
+/// decompressed record is buffered between parts.
+pub(super) struct OpenBatch {
+    header: BatchHeader,
+    /// `None` if no records are left.
+    walk: Option<Walk>,
+    /// Records before this offset are skipped.
+    from: Offset,
+    /// The record that did not fit in the previous part, and its size.
+    waiting: Option<(FetchedRecord, usize)>,
+    /// An error to return on the next call.
+    failed: Option<Undecodable>,
+    /// The length at which keys and values are truncated.
+    cut_to: Option<usize>,
+}
+
+impl OpenBatch {
+    /// Opens `batch`, starting at offset `from`.
+    pub(super) fn new(batch: &Bytes, from: Offset, cut_to: Option<usize>) -> Result<Self, Undecodable> {
+        let (header, walk) = open_walk(batch)?;
+        Ok(Self {
+            header,
+            walk,
+            from,
+            waiting: None,
+            failed: None,
+            cut_to,
+        })
+    }
+
+    /// Returns the next records that fit in `room` bytes. If `alone` is set, the first record is returned even if it is
+    /// larger.
+    pub(super) fn part(&mut self, room: usize, alone: bool) -> Result<Part, Undecodable> {
+        let mut part = Part {
+            records: Vec::new(),
+            next: self.from,
+            epoch: self.header.leader_epoch,
+            bytes: 0,
+            ends_batch: false,
+        };
+        loop {
+            match self.next_record() {
+                Ok(Some((record, bytes))) => {
+                    let goes_anyway = alone && part.records.is_empty();
+                    if !goes_anyway && part.bytes + bytes > room {
+                        part.next = Offset(record.offset);
+                        self.waiting = Some((record, bytes));
+                        return Ok(part);
+                    }
+                    self.from = Offset(record.offset + 1);
+                    part.next = self.from;
+                    part.bytes += bytes;
+                    part.records.push(record);
+                }
+                Ok(None) => {
+                    part.next = self.header.next_offset().max(self.from);
+                    part.ends_batch = true;
+                    return Ok(part);
+                }
+                Err(error) if part.records.is_empty() => return Err(error),
+                Err(error) => {
+                    // Return the valid records first, and the error on the next call.
+                    self.failed = Some(error);
+                    return Ok(part);
+                }
+            }
+        }
+    }
+
+    /// The next record at or after `from`, and its size in a message.
+    fn next_record(&mut self) -> Result<Option<(FetchedRecord, usize)>, Undecodable> {
+        if let Some(waiting) = self.waiting.take() {
+            return Ok(Some(waiting));
+        }
+        if let Some(error) = self.failed.take() {
+            return Err(error);
+        }
+        let Some(walk) = &mut self.walk else {
+            return Ok(None);
+        };
+        while let Some(view) = walk.next_record()? {
+            let offset = Offset(self.header.base_offset.get() + i64::from(view.offset_delta));
+            if offset < self.from {
+                continue;
+            }
+            let bytes = walk.record();
+            if bytes.len() + view.header_count() * HEADER_BYTES > RECORD_BYTES {
+                return Err(Undecodable::TooLarge);
+            }
+            let record = fetched(&self.header, &view, bytes, self.cut_to);
+            // Use the encoded length, because strings grow when invalid UTF-8 is replaced.
+            let taken = record.encoded_len() + FRAMING * (1 + record.headers.len());
+            return Ok(Some((record, taken)));
+        }
+        // Free the decompressor's buffers.
+        self.walk = None;
+        Ok(None)
+    }
+}
+
+/// A record's timestamp, in milliseconds since the Unix epoch.
+pub(in crate::api::records) fn timestamp(header: &BatchHeader, view: &RecordView) -> i64 {
+    match header.timestamp_type() {
+        TimestampType::CreateTime => view.timestamp,
+        TimestampType::LogAppendTime => header.max_timestamp,
+    }
+}
+
+/// Builds the record that `view` describes in `bytes`. Its key, its value and its headers are each limited to `cut_to`
+/// bytes.
+pub(in crate::api::records) fn fetched(
+    header: &BatchHeader,
+    view: &RecordView,
+    bytes: &[u8],
+    cut_to: Option<usize>,
+) -> FetchedRecord {
+    let most = cut_to.unwrap_or(usize::MAX);
+    let cut = |part: Option<Span>| {
+        let part = part?.of(bytes);
+        let whole = (part.len() > most).then_some(part.len() as u32);
+        Some((Bytes::copy_from_slice(&part[..part.len().min(most)]), whole))
+    };
+    let (key, value) = (cut(view.key), cut(view.value));
+    let (key_bytes, value_bytes) = (
+        key.as_ref().and_then(|(_, whole)| *whole),
+        value.as_ref().and_then(|(_, whole)| *whole),
+    );
+    let mut headers = view.headers(bytes);
+    let mut taken = 0_usize;
+    let fits = headers.iter().take_while(|(key, value)| {
+        taken += key.len() + value.map_or(0, <[u8]>::len);
+        taken <= most
+    });
+    let fits = fits.count();
+    let headers_left_out = (headers.len() - fits) as u32;
+    headers.truncate(fits);
+    FetchedRecord {
+        offset: header.base_offset.get() + i64::from(view.offset_delta),
+        timestamp_ms: timestamp(header, view),
+        key: key.map(|(key, _)| key),
+        value: value.map(|(value, _)| value),
+        headers: headers
+            .into_iter()
+            .map(|(key, value)| RecordHeader {
+                key: String::from_utf8_lossy(key).into_owned(),
+                value: value.map(Bytes::copy_from_slice),
+            })
+            .collect(),
+        key_bytes,
+        value_bytes,
+        headers_left_out,
+    }
+}
+
+/// Whether the batch is cheap enough to decode inline.
+pub(super) fn is_brief(batch: &Bytes) -> bool {
+    /// This many bytes are decoded and copied in well under a millisecond.
+    const BRIEF: usize = 64 << 10;
+    batch.len() <= BRIEF
+        && BatchHeader::parse(batch)
+            .and_then(|header| header.compression())
+            .is_ok_and(|codec| codec == Compression::None)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use protocol::batch::{BatchBuilder, HEADER_LEN, put_record, set_log_append_time};
+    use protocol::records::recompress;
+
+    use super::*;
+
+    /// Ten records of 100 bytes at offsets 50 to 59.
+    fn batch(codec: Compression) -> Bytes {
+        let builder = BatchBuilder {
+            base_offset: Offset(50),
+            leader_epoch: LeaderEpoch(3),
+            base_timestamp: 1000,
+            max_timestamp: 1000,
+            ..BatchBuilder::default()
+        };
+        let value = [7; 100];
+        let plain = builder.build_records(&[(None, Some(&value[..])); 10]);
+        recompress(&plain, &plain[HEADER_LEN..], codec, usize::MAX)
+            .expect("no limit")
+            .into()
+    }
+
+    /// The batch's first part.
+    fn part_of(batch: &Bytes, from: Offset, room: usize) -> Result<Part, Undecodable> {
+        OpenBatch::new(batch, from, None)?.part(room, true)
+    }
+
+    /// A compressed batch of these records.
+    fn zstd(records: &[(i64, &[u8], usize)]) -> Bytes {
+        let mut framed = Vec::new();
+        for &(delta, value, headers) in records {
+            let none = std::iter::repeat_n((&b""[..], None), headers);
+            let none: Vec<_> = none.collect();
+            put_record(&mut framed, 0, delta, (None, Some(value)), none);
+        }
+        let plain = BatchBuilder::default().build(&framed, records.len() as i32);
+        recompress(&plain, &plain[HEADER_LEN..], Compression::Zstd, usize::MAX)
+            .expect("no limit")
+            .into()
+    }
+
+    #[test]
+    fn a_record_that_would_fill_the_memory_is_refused_where_it_stands() {
+        let large = vec![0; RECORD_BYTES];
+        for bomb in [(1, &large[..], 0), (1, &b""[..], RECORD_BYTES / HEADER_BYTES)] {
+            let batch = zstd(&[(0, b"v", 0), bomb]);
+            assert!(batch.len() < 1 << 20, "it is small at rest");
+            let mut opened = OpenBatch::new(&batch, Offset(0), None).expect("a header");
+            let before = opened.part(usize::MAX, true).expect("the first");
+            assert_eq!(
+                (before.records.len(), before.next, before.ends_batch),
+                (1, Offset(1), false)
+            );
+            let refused = opened.part(usize::MAX, true).expect_err("too large");
+            assert!(refused.is_too_large(), "{refused:?}");
+        }
+    }
+
+    #[test]
+    fn what_is_too_long_is_cut_and_says_so() {
+        let mut framed = Vec::new();
+        let headers = [(&b"ab"[..], Some(&b"c"[..])), (b"d", Some(b"ef")), (b"", None)];
+        put_record(&mut framed, 0, 0, (Some(b"key"), Some(b"value")), headers);
+        let batch: Bytes = BatchBuilder::default().build(&framed, 1).into();
+        let cut = |cut_to| {
+            let part = OpenBatch::new(&batch, Offset(0), cut_to).and_then(|mut open| open.part(0, true));
+            part.expect("sound").records.remove(0)
+        };
+        let (short, whole) = (cut(Some(3)), cut(None));
+        assert_eq!((short.key.as_deref(), short.key_bytes), (Some(&b"key"[..]), None));
+        assert_eq!(
+            (short.value.as_deref(), short.value_bytes),
+            (Some(&b"val"[..]), Some(5))
+        );
+        assert_eq!((short.headers.len(), short.headers_left_out), (1, 2));
+        assert_eq!(
+            (whole.value_bytes, whole.headers.len(), whole.headers_left_out),
+            (None, 3, 0)
+        );
+    }
+
+    #[test]
+    fn what_does_not_fit_waits_for_the_next_message() {
+        let batch = batch(Compression::Lz4);
+        let mut opened = OpenBatch::new(&batch, Offset(50), None).expect("sound");
+        let nothing = opened.part(10, false).expect("sound");
+        assert_eq!(
+            (nothing.records.len(), nothing.next, nothing.ends_batch),
+            (0, Offset(50), false)
+        );
+        let all = opened.part(usize::MAX, true).expect("sound");
+        assert_eq!((all.records.len(), all.ends_batch), (10, true));
+    }
+
+    #[test]
+    fn parts_follow_each_other_without_a_gap() {
+        for codec in [Compression::None, Compression::Lz4, Compression::Zstd] {
+            let batch = batch(codec);
+            for bytes in [0, 1, 250, 500, usize::MAX] {
+                let (mut offsets, mut from) = (Vec::new(), Offset(53));
+                let mut opened = OpenBatch::new(&batch, from, None).expect("sound");
+                loop {
+                    let part = opened.part(bytes, true).expect("sound");
+                    assert!(!part.records.is_empty(), "it goes on");
+                    assert!(part.bytes <= bytes || part.records.len() == 1);
+                    assert_eq!(part.epoch, LeaderEpoch(3));
+                    offsets.extend(part.records.iter().map(|record| record.offset));
+                    from = part.next;
+                    if part.ends_batch {
+                        break;
+                    }
+                }
+                assert_eq!(offsets, (53..60).collect::<Vec<i64>>());
+                assert_eq!(from, Offset(60));
+            }
+        }
+    }
+
+    #[test]
+    fn control_and_emptied_batches_only_move_on() {
+        let control = BatchBuilder {
+            base_offset: Offset(5),
+            attributes: 0x20,
+            ..BatchBuilder::default()
+        };
+        let control = control.build_records(&[(Some(&[0; 4]), Some(&[0; 6]))]).into();
+        let moved = part_of(&control, Offset(5), 100).expect("sound");
+        assert_eq!(
+            (moved.records.len(), moved.next, moved.ends_batch),
+            (0, Offset(6), true)
+        );
+        let emptied = Bytes::copy_from_slice(&batch::emptied(&batch(Compression::None)));
+        let moved = part_of(&emptied, Offset(50), 100).expect("sound");
+        assert_eq!((moved.records.len(), moved.next), (0, Offset(60)));
+    }
+
+    #[test]
+    fn the_brokers_time_counts_where_the_topic_takes_it() {
+        let mut bytes = batch(Compression::None).to_vec();
+        set_log_append_time(&mut bytes, 4321);
+        let part = part_of(&bytes.into(), Offset(59), 100).expect("sound");
+        assert_eq!((part.records[0].timestamp_ms, part.records.len()), (4321, 1));
+    }
+
+    proptest! {
+        #[test]
+        fn damaged_bytes_never_panic(at in 0_usize..1000, byte: u8, bytes in 0_usize..2000) {
+            let mut damaged = batch(Compression::None).to_vec();
+            let at = at % damaged.len();
+            damaged[at] = byte;
+            let _ = part_of(&damaged.into(), Offset(50), bytes);
+        }
+    }
+}

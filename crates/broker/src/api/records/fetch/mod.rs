@@ -1,0 +1,226 @@
+//! The Fetch call: validates the request, resolves its start offsets and starts the stream.
+
+mod aborted;
+mod decode;
+mod prefetch;
+mod reader;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use metadata::Topic;
+use protocol::grpc::v1::offset_query::At;
+use protocol::grpc::v1::{
+    EarliestOffset, FetchRequest, FetchResponse, KafkaError, LatestOffset, OffsetAnswer, OffsetQuery,
+    fetch_partition, fetch_request,
+};
+use protocol::{ErrorCode, Offset, PartitionIndex};
+use replication::Isolation;
+use security::acl::Operation;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Status};
+
+use super::{RecordsService, deadline, isolation, status};
+use crate::relay::code_of;
+use crate::service::{Allowed, ForwardingPolicy, Service, View};
+pub(super) use aborted::Aborted;
+pub(super) use decode::{Undecodable, fetched, open_walk, timestamp};
+pub(super) use prefetch::ReadAhead;
+use reader::{Reader, Reading};
+
+/// The delay before retrying an offset lookup.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The default read-ahead of a stream, in bytes.
+const DEFAULT_BYTES: u32 = 1 << 20;
+/// The maximum read-ahead that a client can request.
+const MOST_BYTES: u32 = 8 << 20;
+
+/// A stream's start position in one partition.
+#[derive(Clone, Copy)]
+enum Start {
+    At(Offset),
+    Find(At),
+}
+
+impl RecordsService {
+    /// Returns the stream once every partition's start offset is known.
+    pub(super) async fn begin_fetch(
+        &self,
+        request: Request<FetchRequest>,
+    ) -> Result<ReceiverStream<Result<FetchResponse, Status>>, Status> {
+        let of_client = deadline::of_client(request.metadata());
+        let service = self.service(&request);
+        let request = request.into_inner();
+        let last = request.partitions.iter().map(|wanted| wanted.partition).max();
+        let view = confirmed_view(&service, &request.topic, last).await?;
+        let topic = topic_to_read(&view, &request.topic)?;
+        let starts = starts(&request, &topic)?;
+        let deadline = deadline::of_attempt(None, of_client);
+        let isolation = isolation(request.isolation)?;
+        let offsets = resolve(&service, &request.topic, starts, isolation, deadline).await?;
+        let max_bytes = request.max_bytes.unwrap_or(DEFAULT_BYTES).clamp(1, MOST_BYTES);
+        let reading = Reading {
+            topic: topic.id,
+            grant: topic.grant,
+            name: topic.name.clone(),
+            new_partitions: request.partitions.is_empty() && !request.stop_at_end,
+            stop_at_end: request.stop_at_end,
+            isolation,
+            max_bytes: max_bytes as usize,
+            cut_to: request.cut_to_bytes.map(|bytes| bytes as usize),
+            ahead: self.ahead.clone(),
+            deadline: of_client,
+        };
+        // One message is queued while the next is built.
+        let (out, stream) = mpsc::channel(1);
+        let reader = Reader::new(service, reading, offsets, out);
+        tokio::spawn(reader.run(self.stop.clone()));
+        Ok(ReceiverStream::new(stream))
+    }
+}
+
+/// A view that lacks `topic`, or one of its partitions up to `last`, only if the cluster does. UNAVAILABLE if this broker
+/// lacks one and cannot confirm that.
+pub(super) async fn confirmed_view(
+    service: &Service,
+    topic: &str,
+    last: Option<i32>,
+) -> Result<View, Status> {
+    service.known_view()?;
+    let partition = (topic, last.unwrap_or(0).max(0));
+    service.confirm_partitions(vec![partition]).await.check_all()?;
+    Ok(service.view())
+}
+
+/// The topic, if the caller may read it.
+pub(super) fn topic_to_read<'a>(view: &'a View, name: &str) -> Result<Allowed<'a>, Status> {
+    view.topic_named(name, Operation::Read)
+        .map_err(|error| match error {
+            ErrorCode::TopicAuthorizationFailed => status::refused(error, "not authorized to read the topic"),
+            _ => status::refused(error, format!("there is no topic {name:?}")),
+        })
+}
+
+/// Resolves start positions to offsets at the partitions' leaders.
+async fn resolve(
+    service: &Service,
+    topic: &str,
+    starts: Vec<(PartitionIndex, Start)>,
+    isolation: Isolation,
+    deadline: Instant,
+) -> Result<Vec<(PartitionIndex, Offset)>, Status> {
+    let query = |partition: PartitionIndex, at| OffsetQuery {
+        topic: topic.to_owned(),
+        partition: partition.get(),
+        at: Some(at),
+        read_committed: isolation == Isolation::ReadCommitted,
+        first_record_from: None,
+    };
+    let (mut known, mut asked, mut queries) = (Vec::with_capacity(starts.len()), Vec::new(), Vec::new());
+    for (partition, start) in starts {
+        match start {
+            Start::At(offset) => known.push((partition, offset)),
+            Start::Find(at) => {
+                asked.push(partition);
+                queries.push(query(partition, at));
+            }
+        }
+    }
+    // If no record is at or after a timestamp, the stream starts at the end. Look up the end first. Afterwards it could
+    // lie past records that became visible since the search.
+    let by_time = queries
+        .iter()
+        .filter(|query| matches!(query.at, Some(At::TimestampMs(_))));
+    let latest = by_time.map(|by_time| query(PartitionIndex(by_time.partition), At::Latest(LatestOffset {})));
+    let ends = find(service, latest.collect(), deadline).await?;
+    let ends: BTreeMap<i32, Option<i64>> = ends.iter().map(|end| (end.partition, end.offset)).collect();
+    let answers = find(service, queries, deadline).await?;
+    for (partition, answer) in asked.into_iter().zip(answers) {
+        let offset = answer.offset.or_else(|| *ends.get(&partition.get())?);
+        known.push((partition, Offset(offset.unwrap_or_default())));
+    }
+    Ok(known)
+}
+
+/// Looks up offsets, retrying until every leader has responded or `deadline` passes.
+pub(super) async fn find(
+    service: &Service,
+    queries: Vec<OffsetQuery>,
+    deadline: Instant,
+) -> Result<Vec<OffsetAnswer>, Status> {
+    if queries.is_empty() {
+        return Ok(Vec::new());
+    }
+    loop {
+        let answers = timeout_at(
+            deadline,
+            service.find_offsets(queries.clone(), ForwardingPolicy::Cluster),
+        );
+        let Ok(answers) = answers.await else {
+            let why = "the partitions' leaders did not say in time where they begin and end";
+            return Err(status::refused(ErrorCode::RequestTimedOut, why));
+        };
+        let failed = |answer: &OffsetAnswer| answer.error.clone().filter(|error| error.code != 0);
+        let Some(error) = answers.iter().find_map(failed) else {
+            return Ok(answers);
+        };
+        if !is_for_now(&error) || Instant::now() >= deadline {
+            return Err(status::of(&error));
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Whether the error is temporary. An unknown topic or partition is treated as permanent.
+fn is_for_now(error: &KafkaError) -> bool {
+    let code = code_of(error);
+    code.is_retriable() && code != ErrorCode::UnknownTopicOrPartition
+}
+
+/// The partitions to read and their start positions. Rejects unknown and duplicate partitions.
+fn starts(request: &FetchRequest, topic: &Topic) -> Result<Vec<(PartitionIndex, Start)>, Status> {
+    use fetch_partition::Start as OfPartition;
+    use fetch_request::Start as OfRequest;
+
+    let otherwise = match request.start {
+        Some(OfRequest::Earliest(_)) => Start::Find(At::Earliest(EarliestOffset {})),
+        Some(OfRequest::Latest(_)) | None => Start::Find(At::Latest(LatestOffset {})),
+        Some(OfRequest::Offset(offset)) => at(offset)?,
+        Some(OfRequest::TimestampMs(time)) => Start::Find(At::TimestampMs(time)),
+    };
+    if request.partitions.is_empty() {
+        let all = topic.partitions.keys().map(|&partition| (partition, otherwise));
+        return Ok(all.collect());
+    }
+    let mut seen = BTreeSet::new();
+    let starts = request.partitions.iter().map(|wanted| {
+        let partition = PartitionIndex(wanted.partition);
+        if !topic.partitions.contains_key(&partition) {
+            let why = format!("topic {} has no partition {partition}", topic.name);
+            return Err(status::refused(ErrorCode::UnknownTopicOrPartition, why));
+        }
+        if !seen.insert(partition) {
+            let why = format!("partition {partition} is asked for twice");
+            return Err(status::refused(ErrorCode::InvalidRequest, why));
+        }
+        let start = match wanted.start {
+            None => otherwise,
+            Some(OfPartition::Earliest(_)) => Start::Find(At::Earliest(EarliestOffset {})),
+            Some(OfPartition::Latest(_)) => Start::Find(At::Latest(LatestOffset {})),
+            Some(OfPartition::Offset(offset)) => at(offset)?,
+            Some(OfPartition::TimestampMs(time)) => Start::Find(At::TimestampMs(time)),
+        };
+        Ok((partition, start))
+    });
+    starts.collect()
+}
+
+fn at(offset: i64) -> Result<Start, Status> {
+    if offset >= 0 {
+        return Ok(Start::At(Offset(offset)));
+    }
+    let why = format!("{offset} is no offset");
+    Err(status::refused(ErrorCode::InvalidRequest, why))
+}

@@ -1,0 +1,89 @@
+//! Broker-wide limits on the read-ahead memory and concurrent decoding of fetch streams.
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::partitions::validation::Validator;
+
+/// The maximum bytes of batches that are being read or waiting to be sent, across all streams.
+const HELD_BYTES: usize = 256 << 20;
+
+/// The read-ahead budget of a broker's streams. Clones share the budget.
+#[derive(Clone, Debug)]
+pub(in crate::api::records) struct ReadAhead {
+    /// One permit per byte.
+    bytes: Arc<Semaphore>,
+    /// A separate pool, so that decoding does not take slots from Kafka producers.
+    pub(super) decoding: Validator,
+}
+
+/// A reservation from the budget, released on drop.
+#[derive(Debug)]
+pub(super) struct Held {
+    /// `None` only if the semaphore is closed, which never happens and would merely lift the limit.
+    permit: Option<OwnedSemaphorePermit>,
+    /// Whether the reservation had to wait.
+    pub(super) waited: bool,
+}
+
+impl ReadAhead {
+    pub(in crate::api::records) fn new() -> Self {
+        Self::of(HELD_BYTES)
+    }
+
+    fn of(bytes: usize) -> Self {
+        Self {
+            bytes: Arc::new(Semaphore::new(bytes)),
+            decoding: Validator::new(),
+        }
+    }
+
+    /// Reserves `bytes`, capped at the whole budget. Waiters are served in FIFO order.
+    pub(super) async fn take(&self, bytes: usize) -> Held {
+        let permits = bytes.clamp(1, HELD_BYTES) as u32;
+        if let Ok(permit) = Arc::clone(&self.bytes).try_acquire_many_owned(permits) {
+            return Held {
+                permit: Some(permit),
+                waited: false,
+            };
+        }
+        Held {
+            permit: Arc::clone(&self.bytes).acquire_many_owned(permits).await.ok(),
+            waited: true,
+        }
+    }
+}
+
+impl Held {
+    /// Releases the part of the reservation above `bytes`.
+    pub(super) fn shrink_to(&mut self, bytes: usize) {
+        if let Some(permit) = &mut self.permit {
+            let surplus = permit.num_permits().saturating_sub(bytes);
+            drop(permit.split(surplus));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn what_is_not_needed_is_there_for_others() {
+        let ahead = ReadAhead::of(100);
+        let mut first = ahead.take(80).await;
+        assert!(!first.waited);
+        let second = ahead.take(50);
+        tokio::pin!(second);
+        assert!(
+            futures::poll!(second.as_mut()).is_pending(),
+            "80 and 50 are too many"
+        );
+        first.shrink_to(50);
+        let second = second.await;
+        assert!(second.waited);
+        drop((first, second));
+        assert_eq!(ahead.bytes.available_permits(), 100);
+    }
+}

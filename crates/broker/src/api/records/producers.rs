@@ -1,0 +1,110 @@
+//! A pool of producer ids for gRPC clients.
+//!
+//! A producer id makes it safe to retry a batch with an unknown outcome, because the leader detects duplicates
+//! (KIP-98). Each call borrows one producer while it writes. The number of ids therefore matches the number of
+//! concurrent calls, which keeps the partitions' producer state small.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use protocol::{ErrorCode, ProducerId, TopicPartition};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::batches::Sequence;
+use crate::control_plane::producer_ids::ProducerIds;
+
+/// The delay before asking the controller for a block of ids again.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The maximum number of idle producers in the pool.
+const KEPT: usize = 256;
+/// A producer that has written to more partitions than this is not pooled.
+const PARTITIONS: usize = 1000;
+/// A producer that is idle for this long is dropped, because leaders expire producer state
+/// (`producer.id.expiration.ms`).
+const IDLE: Duration = Duration::from_secs(600);
+
+/// The pool of idle producers. Clones share the pool.
+#[derive(Clone, Debug)]
+pub(super) struct Producers {
+    ids: ProducerIds,
+    idle: Arc<Mutex<Vec<Producer>>>,
+}
+
+/// A producer id, and the next sequence number in each partition that it has written to.
+#[derive(Debug)]
+pub(super) struct Producer {
+    id: ProducerId,
+    next: HashMap<TopicPartition, i32>,
+    used: Instant,
+}
+
+impl Producers {
+    pub(super) fn new(ids: ProducerIds) -> Self {
+        Self {
+            ids,
+            idle: Arc::default(),
+        }
+    }
+
+    /// Takes a producer for exclusive use. A producer that is not returned, for example after a batch with an unknown
+    /// outcome, is never reused.
+    pub(super) async fn borrow(&self, deadline: Instant) -> Result<Producer, ErrorCode> {
+        if let Some(producer) = self.kept() {
+            return Ok(producer);
+        }
+        loop {
+            // Nothing has been sent yet, so a timeout here is safe to retry.
+            let id = timeout_at(deadline, self.ids.next()).await;
+            match id.unwrap_or(Err(ErrorCode::CoordinatorLoadInProgress)) {
+                Ok(id) => {
+                    return Ok(Producer {
+                        id,
+                        next: HashMap::new(),
+                        used: Instant::now(),
+                    });
+                }
+                Err(error) if Instant::now() + PAUSE >= deadline => return Err(error),
+                Err(_) => sleep(PAUSE).await,
+            }
+        }
+    }
+
+    /// Takes the most recently used idle producer.
+    fn kept(&self) -> Option<Producer> {
+        let mut idle = self.idle.lock();
+        idle.retain(Producer::is_fresh);
+        idle.pop()
+    }
+
+    /// Returns a producer to the pool. All of its batches must have been acknowledged.
+    pub(super) fn give_back(&self, mut producer: Producer) {
+        producer.used = Instant::now();
+        let mut idle = self.idle.lock();
+        if producer.next.len() <= PARTITIONS && idle.len() < KEPT {
+            idle.push(producer);
+        }
+    }
+}
+
+impl Producer {
+    /// Whether it was used recently enough that leaders still have its state.
+    pub(super) fn is_fresh(&self) -> bool {
+        self.used.elapsed() < IDLE
+    }
+
+    /// The sequence for the next batch to `tp`.
+    pub(super) fn sequence(&self, tp: TopicPartition) -> Sequence {
+        Sequence {
+            producer: self.id,
+            next: self.next.get(&tp).copied().unwrap_or(0),
+        }
+    }
+
+    /// Records that everything before `sequence` was acknowledged.
+    pub(super) fn reached(&mut self, tp: TopicPartition, sequence: Sequence) {
+        self.used = Instant::now();
+        self.next.insert(tp, sequence.next);
+    }
+}

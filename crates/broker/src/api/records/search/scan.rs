@@ -1,0 +1,251 @@
+//! Scans the batches in one offset range for matching records.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use protocol::batch::{BatchHeader, Batches};
+use protocol::grpc::v1::FetchedRecord;
+use replication::FetchedRecords;
+
+use super::super::fetch::{Aborted, Undecodable, fetched, open_walk};
+use super::ranges::{Order, Range};
+use crate::api::records::filter::{Candidate, RecordFilter};
+
+/// The search criteria.
+#[derive(Debug)]
+pub(super) struct Wanted {
+    pub(super) filter: RecordFilter,
+    pub(super) order: Order,
+    /// Milliseconds since the Unix epoch.
+    pub(super) from_ms: i64,
+    pub(super) until_ms: i64,
+    /// The length at which keys and values are truncated.
+    pub(super) cut_to: usize,
+}
+
+/// The matches collected from one offset range.
+#[derive(Debug)]
+pub(super) struct Gathered {
+    order: Order,
+    /// The range to scan. It shrinks if there are too many matches.
+    part: Range,
+    /// The maximum number of records and bytes to keep.
+    most: (usize, usize),
+    /// The matches, in offset order.
+    records: VecDeque<FetchedRecord>,
+    bytes: usize,
+    pub(super) cost: Cost,
+}
+
+/// The amount of data that was read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Cost {
+    pub(super) bytes: u64,
+    pub(super) offsets: u64,
+    /// The number of batches that are corrupt or have an oversized record.
+    pub(super) unreadable: u64,
+}
+
+impl Gathered {
+    pub(super) fn new(order: Order, part: Range, records: usize, bytes: usize) -> Self {
+        Self {
+            order,
+            part,
+            most: (records.max(1), bytes),
+            records: VecDeque::new(),
+            bytes: 0,
+            cost: Cost::default(),
+        }
+    }
+
+    /// The next offset to read, or `None` if the range is finished.
+    pub(super) fn next(&self, reached: i64) -> Option<i64> {
+        (reached < self.part.until).then_some(reached.max(self.part.from))
+    }
+
+    /// The scanned range and its matches, in the requested order.
+    pub(super) fn into_found(self) -> (Range, VecDeque<FetchedRecord>) {
+        let records = match self.order {
+            Order::NewestFirst => self.records.into_iter().rev().collect(),
+            Order::OldestFirst => self.records,
+        };
+        (self.part, records)
+    }
+
+    /// Adds a match. At the limit, the range shrinks to exclude the records that come last in the requested order.
+    fn keep(&mut self, record: FetchedRecord) {
+        let size = |record: &FetchedRecord| {
+            let headers = record.headers.iter();
+            let headers: usize = headers
+                .map(|header| 64 + header.key.len() + of(header.value.as_ref()))
+                .sum();
+            128 + of(record.key.as_ref()) + of(record.value.as_ref()) + headers
+        };
+        self.bytes += size(&record);
+        let offset = record.offset;
+        self.records.push_back(record);
+        let is_full = |this: &Self| this.records.len() >= this.most.0 || this.bytes >= this.most.1;
+        match self.order {
+            Order::OldestFirst if is_full(self) => self.part.until = offset + 1,
+            Order::OldestFirst => {}
+            Order::NewestFirst => {
+                while self.records.len() > 1 && (self.records.len() > self.most.0 || self.bytes > self.most.1)
+                {
+                    let dropped = self.records.pop_front();
+                    self.bytes -= dropped.as_ref().map_or(0, size);
+                    self.part.from = self.records.front().map_or(self.part.from, |first| first.offset);
+                }
+            }
+        }
+    }
+
+    /// Scans fetched batches and returns the next offset. Fails if the batch framing is corrupt.
+    pub(super) fn look_through(&mut self, read: FetchedRecords, wanted: &Wanted) -> Result<i64, Undecodable> {
+        let mut next = self.part.from;
+        let mut aborted = Aborted::new(read.aborted);
+        for batch in Batches::new(read.records) {
+            let (header, batch) = batch?;
+            if header.base_offset.get() >= self.part.until {
+                return Ok(self.part.until);
+            }
+            next = header.next_offset().get();
+            self.cost.bytes += batch.len() as u64;
+            self.cost.offsets += (next - header.base_offset.get()) as u64;
+            if !aborted.hides(&header) && self.look_into(&header, &batch, wanted).is_err() {
+                self.cost.unreadable += 1;
+            }
+        }
+        Ok(next)
+    }
+
+    fn look_into(&mut self, header: &BatchHeader, batch: &Bytes, wanted: &Wanted) -> Result<(), Undecodable> {
+        let (_, Some(mut walk)) = open_walk(batch)? else {
+            return Ok(());
+        };
+        while let Some(view) = walk.next_record()? {
+            let offset = header.base_offset.get() + i64::from(view.offset_delta);
+            if offset >= self.part.until {
+                return Ok(());
+            }
+            let timestamp_ms = super::super::fetch::timestamp(header, &view);
+            if offset < self.part.from || !(wanted.from_ms..wanted.until_ms).contains(&timestamp_ms) {
+                continue;
+            }
+            let bytes = walk.record();
+            let candidate = Candidate {
+                partition: self.part.partition.get(),
+                offset,
+                timestamp_ms,
+                key: view.key.map(|key| key.of(bytes)),
+                value: view.value.map(|value| value.of(bytes)),
+                headers: &view.headers(bytes),
+            };
+            if wanted.filter.matches(&candidate) {
+                self.keep(fetched(header, &view, bytes, Some(wanted.cut_to)));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn of(bytes: Option<&Bytes>) -> usize {
+    bytes.map_or(0, Bytes::len)
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::batch::BatchBuilder;
+    use protocol::{Offset, PartitionIndex};
+
+    use super::*;
+
+    fn part(from: i64, until: i64) -> Range {
+        Range {
+            partition: PartitionIndex(0),
+            from,
+            until,
+        }
+    }
+
+    /// Ten batches of ten records, whose values are their offsets; the third is damaged.
+    fn log() -> FetchedRecords {
+        let mut bytes = Vec::new();
+        for base in (0..100).step_by(10) {
+            let values: Vec<String> = (base..base + 10).map(|offset| format!("v{offset:02}")).collect();
+            let records: Vec<_> = values
+                .iter()
+                .map(|value| (None, Some(value.as_bytes())))
+                .collect();
+            let builder = BatchBuilder {
+                base_offset: Offset(base),
+                ..BatchBuilder::default()
+            };
+            let mut batch = builder.build_records(&records);
+            if base == 20 {
+                let last = batch.len() - 1;
+                batch[last] = 0x7F;
+            }
+            bytes.extend(batch);
+        }
+        FetchedRecords {
+            records: bytes.into(),
+            high_watermark: Some(Offset(100)),
+            last_stable_offset: Some(Offset(100)),
+            aborted: Vec::new(),
+            log_start_offset: Offset(0),
+            diverging_epoch: None,
+        }
+    }
+
+    fn search(filter: &str, order: Order, within: Range, most: usize) -> (Range, Vec<i64>, Cost) {
+        let wanted = Wanted {
+            filter: RecordFilter::parse(filter).expect("a filter"),
+            order,
+            from_ms: i64::MIN,
+            until_ms: i64::MAX,
+            cut_to: 2,
+        };
+        let mut gathered = Gathered::new(order, within, most, 1 << 20);
+        let reached = gathered.look_through(log(), &wanted).expect("sound framing");
+        assert_eq!(gathered.next(reached), None);
+        let cost = gathered.cost;
+        let (part, records) = gathered.into_found();
+        for record in &records {
+            assert_eq!(
+                (record.value.as_deref().map(<[u8]>::len), record.value_bytes),
+                (Some(2), Some(3))
+            );
+        }
+        (part, records.iter().map(|record| record.offset).collect(), cost)
+    }
+
+    #[test]
+    fn what_is_found_is_in_order_and_where_it_ends_is_known() {
+        let (newest, oldest) = (Order::NewestFirst, Order::OldestFirst);
+        let found = |filter, order, within, most| {
+            let (part, offsets, _) = search(filter, order, within, most);
+            ((part.from, part.until), offsets)
+        };
+        assert_eq!(
+            found("v4", newest, part(0, 100), 3),
+            ((47, 100), vec![49, 48, 47])
+        );
+        assert_eq!(found("v4", oldest, part(0, 100), 3), ((0, 43), vec![40, 41, 42]));
+        assert_eq!(
+            found("v4", newest, part(0, 45), 9),
+            ((0, 45), vec![44, 43, 42, 41, 40])
+        );
+        assert_eq!(
+            found("v4", oldest, part(47, 100), 9),
+            ((47, 100), vec![47, 48, 49])
+        );
+        assert_eq!(found("none", newest, part(0, 100), 3), ((0, 100), vec![]));
+    }
+
+    #[test]
+    fn damaged_batches_are_counted_and_passed() {
+        let (_, offsets, cost) = search("value ~ ^v.9$", Order::OldestFirst, part(0, 100), 100);
+        assert_eq!(offsets, [9, 19, 39, 49, 59, 69, 79, 89, 99]);
+        assert_eq!((cost.offsets, cost.unreadable), (100, 1));
+    }
+}

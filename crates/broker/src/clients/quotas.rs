@@ -1,0 +1,134 @@
+//! Client quotas on this broker, and the throttle time of clients that exceed them. `security::quota` does the
+//! arithmetic.
+
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages::ApiKey;
+use parking_lot::Mutex;
+use security::quota::{self, Given, Limit, QuotaKey, Usage};
+
+use crate::clients::caller::{Caller, Identity, QuotaViolationPolicy};
+use crate::control_plane::session::ImageStore;
+
+/// The cluster's quotas, and their usage on this broker.
+#[derive(Debug)]
+pub struct ClientQuotas {
+    images: ImageStore,
+    usage: Mutex<Usage>,
+}
+
+/// What one request has used.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Used {
+    pub(crate) api: ApiKey,
+    pub(crate) request_bytes: usize,
+    /// The response size, or `None` if there is no response (acks=0).
+    pub(crate) answer_bytes: Option<usize>,
+    /// For how long it kept threads busy.
+    pub(crate) busy: Duration,
+    /// The result of [`ClientQuotas::change_debt`] when the request arrived.
+    pub(crate) change_debt: Duration,
+}
+
+impl ClientQuotas {
+    pub(crate) fn new(images: ImageStore) -> Self {
+        Self {
+            images,
+            usage: Mutex::default(),
+        }
+    }
+
+    /// Whether any quota is set. If not, usage need not be tracked.
+    pub(crate) fn are_set(&self) -> bool {
+        !self.images.current().client_quotas.is_empty()
+    }
+
+    fn limit(&self, key: QuotaKey, caller: &Caller) -> Option<Limit> {
+        let Identity::Client(principal) = &caller.connection.identity else {
+            return None;
+        };
+        let image = self.images.current();
+        quota::limit(&image.client_quotas, key, principal.name(), &caller.client_id)
+    }
+
+    /// Records a request's usage. Returns whether the response may be sent now, and the throttle time.
+    pub(crate) fn settle(&self, caller: &Caller, used: Used) -> Given {
+        let now = Instant::now();
+        let mut waits = vec![self.charge_time(caller, used, now)];
+        let mut given = Given::Now(Duration::ZERO);
+        match (used.api, used.answer_bytes) {
+            (ApiKey::Produce, _) => {
+                waits.push(self.charge_bytes(QuotaKey::ProducerByteRate, caller, used.request_bytes));
+            }
+            (ApiKey::Fetch, Some(bytes)) => {
+                if let Some(limit) = self.limit(QuotaKey::ConsumerByteRate, caller) {
+                    let mut usage = self.usage.lock();
+                    given = usage.charge_or_hold(QuotaKey::ConsumerByteRate, &limit, bytes as f64, now);
+                }
+            }
+            // A client whose excess mutations are rejected is throttled on rejection, not on the request that incurs
+            // the debt.
+            _ if caller.hasty == QuotaViolationPolicy::Delayed || !used.change_debt.is_zero() => {
+                waits.push(self.change_debt(caller, used.api));
+            }
+            _ => {}
+        }
+        waits.into_iter().fold(given, Given::at_least)
+    }
+
+    /// Charges bytes to a rate quota and returns the throttle time.
+    pub(crate) fn charge_bytes(&self, key: QuotaKey, caller: &Caller, bytes: usize) -> Duration {
+        self.limit(key, caller).map_or(Duration::ZERO, |limit| {
+            let mut usage = self.usage.lock();
+            usage.charge(key, &limit, bytes as f64, Instant::now())
+        })
+    }
+
+    /// Charges request time. As in Kafka, a request without a response is charged only for its bytes.
+    fn charge_time(&self, caller: &Caller, used: Used, now: Instant) -> Duration {
+        let exempt = used.answer_bytes.is_none() || used.api == ApiKey::WriteTxnMarkers;
+        match self.limit(QuotaKey::RequestPercentage, caller) {
+            Some(limit) if !exempt => {
+                let percent = 100.0 * used.busy.as_secs_f64();
+                let mut usage = self.usage.lock();
+                usage.charge(QuotaKey::RequestPercentage, &limit, percent, now)
+            }
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// The largest fetch response that the caller's remaining quota allows.
+    pub(crate) fn most_fetched(&self, caller: &Caller) -> usize {
+        let key = QuotaKey::ConsumerByteRate;
+        self.limit(key, caller).map_or(usize::MAX, |limit| {
+            let mut usage = self.usage.lock();
+            usage.left(key, &limit, Instant::now()) as usize
+        })
+    }
+
+    /// The time until the caller may create or delete partitions again. It is zero if `wants` is not such a request.
+    pub(crate) fn change_debt(&self, caller: &Caller, wants: ApiKey) -> Duration {
+        let counts = [
+            ApiKey::CreateTopics,
+            ApiKey::DeleteTopics,
+            ApiKey::CreatePartitions,
+        ]
+        .contains(&wants);
+        let limit = counts.then(|| self.limit(QuotaKey::ControllerMutationRate, caller));
+        let Some(limit) = limit.flatten() else {
+            return Duration::ZERO;
+        };
+        let now = Instant::now();
+        self.usage.lock().changes(&limit, now).debt(limit.rate, now)
+    }
+
+    /// Charges created or deleted partitions to the caller's mutation quota.
+    pub(crate) fn charge_changes(&self, caller: &Caller, partitions: usize) {
+        if let Some(limit) = self.limit(QuotaKey::ControllerMutationRate, caller) {
+            let now = Instant::now();
+            let mut usage = self.usage.lock();
+            let bucket = usage.changes(&limit, now);
+            bucket.take(partitions as f64, limit.rate, now);
+        }
+    }
+}

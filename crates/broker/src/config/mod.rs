@@ -1,0 +1,270 @@
+//! A broker's typed and validated configuration.
+//!
+//! The binary builds it from the properties file, the environment and the command line, using the table in
+//! `metadata::configs`. This crate does not parse properties.
+
+pub(crate) mod advertised_host;
+mod console;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::Endpoint;
+use metadata::configs::NodeDefaults;
+use protocol::{BrokerId, ClusterId};
+use security::acl::Authorizer;
+use security::sasl::SaslSettings;
+use security::tls::TlsSettings;
+use transport::NodeTls;
+
+use coordinator::group::{AssignorKind, MigrationPolicy};
+
+pub use console::{ConsoleAccess, ConsoleSettings};
+pub use security::SecurityProtocol;
+pub use server::listener::ConnectionLimits;
+pub use transport::HostPort;
+
+/// One entry of `listeners`: a client port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListenerConfig {
+    /// The listener's name.
+    pub name: String,
+    /// The bind address.
+    pub bind: HostPort,
+    /// How its connections are protected.
+    pub security_protocol: SecurityProtocol,
+    /// The keys and certificates, for SSL and SASL_SSL.
+    pub tls: Option<TlsSettings>,
+    /// The SASL settings, for SASL_PLAINTEXT and SASL_SSL.
+    pub sasl: Option<SaslSettings>,
+}
+
+/// One entry of `controller.quorum.voters`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ControllerVoter {
+    /// The controller's `node.id`.
+    pub id: BrokerId,
+    /// Its internal port.
+    pub address: HostPort,
+}
+
+impl ControllerVoter {
+    /// The id of a voter that is known only by its address. Any node at that address is accepted.
+    pub const UNKNOWN: BrokerId = BrokerId(-1);
+}
+
+/// Selects the replica that consumers fetch from (`replica.selector.class`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ReplicaSelector {
+    /// Always the leader.
+    #[default]
+    Leader,
+    /// An in-sync replica in the consumer's rack, if there is one (KIP-392).
+    RackAware,
+}
+
+/// The group coordinator's settings. All of them are Kafka's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupSettings {
+    /// `offsets.topic.num.partitions`.
+    pub topic_partitions: i32,
+    /// `offsets.topic.replication.factor`.
+    pub topic_replication_factor: i32,
+    /// `offsets.topic.segment.bytes`.
+    pub topic_segment_bytes: u32,
+    /// `offset.metadata.max.bytes`.
+    pub offset_metadata_max_bytes: usize,
+    /// `offsets.commit.timeout.ms`: the timeout for committing a coordinator's write.
+    pub commit_timeout: Duration,
+    /// `offsets.retention.minutes`.
+    pub offsets_retention: Duration,
+    /// `offsets.retention.check.interval.ms`.
+    pub offsets_retention_check: Duration,
+    /// `group.min.session.timeout.ms`.
+    pub session_timeout_min: Duration,
+    /// `group.max.session.timeout.ms`.
+    pub session_timeout_max: Duration,
+    /// `group.max.size`.
+    pub max_size: usize,
+    /// `group.initial.rebalance.delay.ms`.
+    pub initial_rebalance_delay: Duration,
+    /// Groups of the KIP-848 protocol.
+    pub consumer: ConsumerGroupSettings,
+}
+
+/// The settings for KIP-848 consumer groups. All of them are Kafka's. The session timeout and heartbeat interval can
+/// also be set per group: see [`metadata::configs::GroupOverrides`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConsumerGroupSettings {
+    /// `group.consumer.assignors`: the assignors that members may request. The first is the default.
+    pub assignors: Vec<AssignorKind>,
+    /// `group.consumer.session.timeout.ms`.
+    pub session_timeout: Duration,
+    /// `group.consumer.heartbeat.interval.ms`.
+    pub heartbeat_interval: Duration,
+    /// `group.consumer.max.size`.
+    pub max_size: usize,
+    /// `group.consumer.migration.policy`.
+    pub migration: MigrationPolicy,
+}
+
+impl Default for ConsumerGroupSettings {
+    /// Kafka's defaults.
+    fn default() -> Self {
+        Self {
+            assignors: AssignorKind::ALL.to_vec(),
+            session_timeout: Duration::from_secs(45),
+            heartbeat_interval: Duration::from_secs(5),
+            max_size: i32::MAX as usize,
+            migration: MigrationPolicy::default(),
+        }
+    }
+}
+
+impl Default for GroupSettings {
+    /// Kafka's defaults.
+    fn default() -> Self {
+        Self {
+            topic_partitions: 50,
+            topic_replication_factor: 3,
+            topic_segment_bytes: 100 << 20,
+            offset_metadata_max_bytes: 4096,
+            commit_timeout: Duration::from_secs(5),
+            offsets_retention: Duration::from_secs(7 * 24 * 3600),
+            offsets_retention_check: Duration::from_secs(600),
+            session_timeout_min: Duration::from_secs(6),
+            session_timeout_max: Duration::from_secs(1800),
+            max_size: i32::MAX as usize,
+            initial_rebalance_delay: Duration::from_secs(3),
+            consumer: ConsumerGroupSettings::default(),
+        }
+    }
+}
+
+/// The settings of the transaction coordinator and its callers. All of them are Kafka's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransactionSettings {
+    /// `transaction.state.log.num.partitions`.
+    pub topic_partitions: i32,
+    /// `transaction.state.log.replication.factor`.
+    pub topic_replication_factor: i32,
+    /// `transaction.state.log.min.isr`.
+    pub topic_min_isr: i32,
+    /// `transaction.state.log.segment.bytes`.
+    pub topic_segment_bytes: u32,
+    /// `transaction.max.timeout.ms`.
+    pub max_timeout: Duration,
+    /// `transactional.id.expiration.ms`.
+    pub id_expiration: Duration,
+    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`.
+    pub timeout_check: Duration,
+    /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
+    pub expiration_check: Duration,
+    /// The backoff for partition leaders' retries to the coordinator.
+    pub join_backoff: JoinBackoff,
+}
+
+/// The backoff with which a partition leader retries a temporarily unavailable transaction coordinator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JoinBackoff {
+    /// `add.partitions.to.txn.retry.backoff.ms`: the delay between attempts.
+    pub pause: Duration,
+    /// `add.partitions.to.txn.retry.backoff.max.ms`: the total time for all attempts.
+    pub most: Duration,
+}
+
+impl Default for TransactionSettings {
+    /// Kafka's defaults.
+    fn default() -> Self {
+        Self {
+            topic_partitions: 50,
+            topic_replication_factor: 3,
+            topic_min_isr: 2,
+            topic_segment_bytes: 100 << 20,
+            max_timeout: Duration::from_secs(900),
+            id_expiration: Duration::from_secs(7 * 24 * 3600),
+            timeout_check: Duration::from_secs(10),
+            expiration_check: Duration::from_secs(3600),
+            join_backoff: JoinBackoff {
+                pause: Duration::from_millis(20),
+                most: Duration::from_millis(100),
+            },
+        }
+    }
+}
+
+/// The complete configuration of a broker.
+#[derive(Clone, Debug)]
+pub struct BrokerConfig {
+    /// `node.id`.
+    pub node_id: BrokerId,
+    /// The cluster that this broker must belong to. If `None`, the id comes from its log directories or the quorum.
+    pub cluster_id: Option<ClusterId>,
+    /// Client ports.
+    pub listeners: Vec<ListenerConfig>,
+    /// `advertised.listeners`: one endpoint per listener. Port 0 means the port that the listener is bound to.
+    pub advertised: Vec<Endpoint>,
+    /// The listeners with no configured host. They advertise this machine's name, or `localhost`.
+    pub listeners_without_host: Vec<String>,
+    /// The internal port's bind address.
+    pub internal_listen: HostPort,
+    /// The certificates with which the cluster's nodes authenticate each other.
+    pub node_tls: NodeTls,
+    /// The internal port's advertised address. Port 0 means the bound port.
+    pub internal_advertised: HostPort,
+    /// `controller.quorum.voters`.
+    pub controllers: Vec<ControllerVoter>,
+    /// `log.dirs`.
+    pub log_dirs: Vec<PathBuf>,
+    /// `broker.rack`.
+    pub rack: Option<String>,
+    /// `broker.heartbeat.interval.ms`.
+    pub heartbeat_interval: Duration,
+    /// `broker.session.timeout.ms`: after this long without contact with a controller, the broker considers itself
+    /// fenced.
+    pub session_timeout: Duration,
+    /// How long a controlled shutdown waits for its leaderships to move.
+    pub controlled_shutdown_timeout: Duration,
+    /// How long a controlled shutdown is first delayed if it would leave a partition below `min.insync.replicas`.
+    pub shutdown_min_isr_wait: Duration,
+    /// `replica.lag.time.max.ms`.
+    pub replica_lag_time_max: Duration,
+    /// `socket.request.max.bytes`: the largest Kafka frame.
+    pub socket_request_max_bytes: usize,
+    /// `ottla.client.memory.bytes`: the memory budget for client requests and responses. `None` selects the default.
+    pub client_memory_bytes: Option<usize>,
+    /// Limits on client connections.
+    pub connections: ConnectionLimits,
+    /// `auto.create.topics.enable`.
+    pub auto_create_topics: bool,
+    /// `replica.selector.class`.
+    pub replica_selector: ReplicaSelector,
+    /// The authorizer (`authorizer.class.name`). Without one, every operation is allowed.
+    pub authorizer: Option<Arc<Authorizer>>,
+    /// `ottla.metrics.names.public`: series that name topics and groups need no ACL.
+    pub metric_names_public: bool,
+    /// `max.request.partition.size.limit`: the maximum number of partitions in a DescribeTopicPartitions response.
+    pub max_partitions_described: usize,
+    /// `ottla.batch.validation=header`: batches from clients are checked by header and CRC alone.
+    pub batch_validation_header_only: bool,
+    /// The console on client ports.
+    pub console: ConsoleSettings,
+    /// Consumer groups and their offsets.
+    pub groups: GroupSettings,
+    /// The transaction settings.
+    pub transactions: TransactionSettings,
+    /// Threads for reads and appends.
+    pub disk_threads: usize,
+    /// The number of group-commit threads, which limits concurrent fdatasync calls.
+    pub flush_threads: usize,
+    /// `log.retention.check.interval.ms`.
+    pub retention_check: Duration,
+    /// `num.recovery.threads.per.data.dir`.
+    pub recovery_threads_per_dir: usize,
+    /// The node's static values, which topic and cluster-wide overrides take precedence over.
+    pub node_defaults: NodeDefaults,
+    /// Every statically configured key with its value as written, for DescribeConfigs.
+    pub static_values: BTreeMap<String, String>,
+}

@@ -1,0 +1,68 @@
+//! The broker's side of `ottla quorum recover`: it serves the metadata that it has applied, and accepts one recovery.
+
+use std::sync::Arc;
+
+use futures::StreamExt;
+use futures::stream::{BoxStream, iter};
+use metadata::snapshot_chunks;
+use protocol::Offset;
+use protocol::grpc::v1::applied_metadata_server::{AppliedMetadata, AppliedMetadataServer};
+use protocol::grpc::v1::{
+    AcceptRecoveryRequest, AcceptRecoveryResponse, AppliedMetadataRequest, InternalHello, SnapshotChunk,
+};
+use tonic::{Request, Response, Status};
+
+use crate::control_plane::identity::NodeIdentity;
+use crate::control_plane::session::MetadataStore;
+
+/// The AppliedMetadata service of a broker.
+#[derive(Debug)]
+pub(crate) struct AppliedMetadataService {
+    identity: Arc<NodeIdentity>,
+    store: Arc<MetadataStore>,
+}
+
+impl AppliedMetadataService {
+    pub(crate) fn server(
+        identity: Arc<NodeIdentity>,
+        store: Arc<MetadataStore>,
+    ) -> AppliedMetadataServer<Self> {
+        AppliedMetadataServer::new(Self { identity, store })
+    }
+
+    fn check(&self, hello: Option<&InternalHello>) -> Result<(), Status> {
+        let hello = hello.ok_or_else(|| Status::invalid_argument("the request has no greeting"))?;
+        Ok(self.identity.check(hello)?)
+    }
+}
+
+#[tonic::async_trait]
+impl AppliedMetadata for AppliedMetadataService {
+    type ReadStream = BoxStream<'static, Result<SnapshotChunk, Status>>;
+
+    async fn read(
+        &self,
+        request: Request<AppliedMetadataRequest>,
+    ) -> Result<Response<Self::ReadStream>, Status> {
+        self.check(request.get_ref().hello.as_ref())?;
+        let image = self.store.image();
+        let image = image.ok_or_else(|| Status::not_found("it has no metadata yet"))?;
+        Ok(Response::new(iter(snapshot_chunks(&image)).map(Ok).boxed()))
+    }
+
+    async fn accept_recovery(
+        &self,
+        request: Request<AcceptRecoveryRequest>,
+    ) -> Result<Response<AcceptRecoveryResponse>, Status> {
+        let request = request.into_inner();
+        self.check(request.hello.as_ref())?;
+        let store = Arc::clone(&self.store);
+        let replaces: Vec<Offset> = request.replaces.into_iter().map(Offset).collect();
+        let accepted =
+            tokio::task::spawn_blocking(move || store.accept_recovery(Offset(request.recovery), replaces))
+                .await
+                .unwrap_or_else(|error| Err(error.into()))
+                .map_err(|error| Status::unavailable(format!("the recovery cannot be stored: {error}")))?;
+        Ok(Response::new(AcceptRecoveryResponse { accepted }))
+    }
+}

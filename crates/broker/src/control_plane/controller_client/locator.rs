@@ -1,0 +1,487 @@
+//! Locates the active controller, using hints from sessions and responses, or else by probing every voter. The voters
+//! are those that the quorum last reported plus those in this node's configuration.
+//!
+//! An address at which a voter was reached directly takes precedence over addresses that other nodes report. Only a
+//! majority can reject this node permanently, because a single rejection may come from an unrelated node that took over
+//! a voter's address.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use protocol::grpc::v1::node_client::NodeClient;
+use protocol::grpc::v1::{ControllerAddress, ProbeReply, ProbeRequest, QuorumVoter};
+use protocol::{BrokerId, LeaderEpoch};
+use tokio::time::{Instant, timeout_at};
+use tonic::Code;
+use tonic::transport::Channel;
+use tracing::{debug, warn};
+use transport::Dialer;
+
+use super::voter_notes::{VoterAddress, VoterCache};
+use crate::config::ControllerVoter;
+use crate::control_plane::identity::NodeIdentity;
+
+/// The timeout for probing one voter.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
+/// After one voter names an active controller, how long to wait for others to report a later epoch.
+const PROBE_SETTLE: Duration = Duration::from_millis(50);
+/// The timeout for connecting to a controller.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The minimum interval between warnings that a controller rejects this node.
+const COMPLAIN_EVERY: Duration = Duration::from_secs(10);
+
+/// A controller that was reported to be active in `epoch`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ActiveController {
+    /// Its `node.id`.
+    pub id: BrokerId,
+    /// `host:port` of its internal port.
+    pub address: String,
+    /// The controller epoch in which it is active.
+    pub epoch: LeaderEpoch,
+}
+
+impl ActiveController {
+    fn from_wire(address: &ControllerAddress) -> Self {
+        Self {
+            id: BrokerId(address.node_id),
+            address: address.address.clone(),
+            epoch: LeaderEpoch(address.epoch),
+        }
+    }
+}
+
+/// Why no active controller was found.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum LocateError {
+    /// No responding voter knows an active controller.
+    #[error(
+        "no active controller: {answered} of {voters} controllers answered, none knows who is active{refused}",
+        refused = refused.as_ref().map_or_else(String::new, |refused| format!("; {refused}"))
+    )]
+    NoneActive {
+        /// The number of voters that responded.
+        answered: usize,
+        /// The number of voters that were probed.
+        voters: usize,
+        /// One voter's rejection of this node, if any. The others may still accept it.
+        refused: Option<VoterRejection>,
+    },
+    /// A majority of the voters rejects this node, so no quorum can accept it.
+    #[error("most controllers refuse this node; controller {voter}: {reason}")]
+    Refused {
+        /// The id and address of one rejecting voter.
+        voter: String,
+        /// Its error message.
+        reason: String,
+    },
+}
+
+/// A rejection by one voter.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("controller {voter} refuses this node: {reason}")]
+pub struct VoterRejection {
+    /// The voter's id and address.
+    pub voter: String,
+    /// Its error message.
+    pub reason: String,
+}
+
+/// Tracks the voters, the connections to them and the last known active controller. Clones share the state.
+#[derive(Clone, Debug)]
+pub struct ControllerLocator {
+    inner: Arc<Inner>,
+}
+
+#[derive(Debug)]
+struct Inner {
+    identity: Arc<NodeIdentity>,
+    /// `controller.quorum.voters`.
+    configured: Vec<VoterAddress>,
+    notes: Arc<VoterCache>,
+    known: Mutex<Known>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    channels: HashMap<String, Channel>,
+    active: Option<ActiveController>,
+    highest_epoch: LeaderEpoch,
+    /// The address at which each voter responded directly.
+    reached: HashMap<BrokerId, String>,
+    /// The address at which each controller last failed.
+    given_up: HashMap<BrokerId, String>,
+    complain_at: Option<Instant>,
+    /// This broker's internal address, which is sent with each probe.
+    own_address: String,
+}
+
+impl Inner {
+    /// A voter's directly confirmed or configured address, which takes precedence over one that other nodes report.
+    fn address_of(&self, known: &Known, id: BrokerId) -> Option<String> {
+        if let Some(reached) = known.reached.get(&id) {
+            return Some(reached.clone());
+        }
+        let configured = self.configured.iter().find(|voter| voter.id == id)?;
+        // Use the configured address, unless it just failed. In that case the reported address is tried next.
+        let configured = configured.address.clone();
+        (known.given_up.get(&id) != Some(&configured)).then_some(configured)
+    }
+}
+
+impl ControllerLocator {
+    /// Creates a locator for the voters in `controller.quorum.voters`.
+    pub fn new(identity: Arc<NodeIdentity>, voters: Vec<ControllerVoter>) -> Self {
+        Self::with_notes(identity, voters, Arc::default())
+    }
+
+    /// Creates a locator for the configured voters and those cached in `notes`.
+    pub fn with_notes(
+        identity: Arc<NodeIdentity>,
+        voters: Vec<ControllerVoter>,
+        notes: Arc<VoterCache>,
+    ) -> Self {
+        let configured = voters.iter().map(|voter| VoterAddress {
+            id: voter.id,
+            address: voter.address.to_string(),
+        });
+        Self {
+            inner: Arc::new(Inner {
+                identity,
+                configured: configured.collect(),
+                notes,
+                known: Mutex::default(),
+            }),
+        }
+    }
+
+    /// Sends this broker's internal address with every probe, so that `ottla quorum recover` can find the broker.
+    pub fn announce(&self, internal_address: &str) {
+        internal_address.clone_into(&mut self.inner.known.lock().own_address);
+    }
+
+    /// Forgets the active controller and its epoch: they belong to a quorum that this broker does not follow.
+    pub fn reset(&self) {
+        let mut known = self.inner.known.lock();
+        known.active = None;
+        known.highest_epoch = LeaderEpoch::default();
+    }
+
+    /// Updates the voter set from the quorum's report.
+    pub fn learn_voters(&self, told: &[QuorumVoter]) {
+        let voters = VoterAddress::of(told);
+        let notes = Arc::clone(&self.inner.notes);
+        if !voters.is_empty() && notes.take_on(voters) {
+            // Write in the background, because the disk may be slow.
+            tokio::task::spawn_blocking(move || notes.write());
+        }
+    }
+
+    /// The voters to probe: the last reported set, plus the configured ones.
+    fn voters(&self) -> Vec<VoterAddress> {
+        let mut voters = self.inner.notes.latest();
+        for configured in &self.inner.configured {
+            if !voters.contains(configured) {
+                voters.push(configured.clone());
+            }
+        }
+        voters
+    }
+
+    /// Each voter once, at the address where it last responded. The configuration may still list removed controllers,
+    /// so it is used only until the quorum has reported its voters.
+    pub(crate) fn quorum(&self) -> Vec<VoterAddress> {
+        let mut voters = self.inner.notes.latest();
+        if voters.is_empty() {
+            return self.inner.configured.clone();
+        }
+        let known = self.inner.known.lock();
+        for voter in &mut voters {
+            if let Some(reached) = known.reached.get(&voter.id) {
+                voter.address.clone_from(reached);
+            }
+        }
+        voters
+    }
+
+    /// The controller that was last known to be active.
+    pub fn known_active(&self) -> Option<ActiveController> {
+        self.inner.known.lock().active.clone()
+    }
+
+    /// Records a hint about the active controller. Hints from an epoch older than the known one are ignored.
+    pub fn learn(&self, address: &ControllerAddress) {
+        let mut known = self.inner.known.lock();
+        if address.epoch < known.highest_epoch.get() || address.address.is_empty() {
+            return;
+        }
+        known.highest_epoch = LeaderEpoch(address.epoch);
+        let mut active = ActiveController::from_wire(address);
+        if let Some(better) = self.inner.address_of(&known, active.id) {
+            active.address = better;
+        }
+        known.active = Some(active);
+    }
+
+    /// Forgets `controller` after it failed to respond or reported that it is not active. The next call probes again.
+    pub fn forget(&self, controller: &ActiveController) {
+        let mut known = self.inner.known.lock();
+        if known.active.as_ref() == Some(controller) {
+            known.active = None;
+            known.reached.remove(&controller.id);
+            known.given_up.insert(controller.id, controller.address.clone());
+        }
+    }
+
+    /// Returns the known active controller, or else probes the voters.
+    pub async fn find(&self) -> Result<ActiveController, LocateError> {
+        match self.known_active() {
+            Some(active) => Ok(active),
+            None => self.probe_voters().await,
+        }
+    }
+
+    /// The channel to a controller. It connects on first use and reconnects after a failure.
+    pub fn channel(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
+        let mut known = self.inner.known.lock();
+        if let Some(channel) = known.channels.get(address) {
+            return Ok(channel.clone());
+        }
+        let endpoint = Dialer::endpoint(address)?
+            .connect_timeout(CONNECT_TIMEOUT)
+            // Keepalives detect a dead machine, which never closes its connection.
+            .http2_keep_alive_interval(Duration::from_secs(2))
+            .keep_alive_timeout(Duration::from_secs(2))
+            .keep_alive_while_idle(true);
+        let channel = self.inner.identity.dialer().connect_lazy(&endpoint);
+        known.channels.insert(address.to_owned(), channel.clone());
+        Ok(channel)
+    }
+
+    async fn probe_voters(&self) -> Result<ActiveController, LocateError> {
+        let voters = self.voters();
+        let mut probes: FuturesUnordered<_> = voters.iter().map(|voter| self.probe(voter)).collect();
+        let mut until = Instant::now() + PROBE_TIMEOUT;
+        let mut answered = 0;
+        let mut refusals = Vec::new();
+        let mut found = false;
+        // The voters that reported themselves as active.
+        let mut confirmed = Vec::new();
+        while let Ok(Some((voter, answer))) = timeout_at(until, probes.next()).await {
+            match answer {
+                Ok(reply) => {
+                    answered += 1;
+                    // A replaced controller may respond under its successor's id, at another address.
+                    let hinted = reply.active_controller.as_ref();
+                    let is_active = hinted.is_some_and(|active| active.node_id == voter.id.get());
+                    let is_removed = reply.quorum.as_ref().is_some_and(|quorum| quorum.removed);
+                    if !is_removed && (is_active || !confirmed.contains(&voter.id)) {
+                        self.reached(voter);
+                    }
+                    if is_active {
+                        confirmed.push(voter.id);
+                    }
+                    if let Some(active) = hinted {
+                        self.learn(active);
+                        if !found {
+                            found = true;
+                            until = until.min(Instant::now() + PROBE_SETTLE);
+                        }
+                    }
+                }
+                Err(status) if status.code() == Code::FailedPrecondition => refusals.push(VoterRejection {
+                    voter: format!("{}@{}", voter.id, voter.address),
+                    reason: status.message().to_owned(),
+                }),
+                Err(status) => debug!(voter = %voter.id, %status, "controller probe failed"),
+            }
+        }
+        if let Some(refusal) = refusals.first() {
+            self.complain(refusal);
+        }
+        match self.known_active() {
+            Some(active) => Ok(active),
+            None => Err(verdict(answered, voters.len(), refusals)),
+        }
+    }
+
+    /// Records that a voter responded at this address.
+    fn reached(&self, voter: &VoterAddress) {
+        let mut known = self.inner.known.lock();
+        known.reached.insert(voter.id, voter.address.clone());
+        known.given_up.remove(&voter.id);
+    }
+
+    /// Logs a rate-limited warning about a voter's rejection.
+    fn complain(&self, refusal: &VoterRejection) {
+        let mut known = self.inner.known.lock();
+        if known.complain_at.is_none_or(|at| at <= Instant::now()) {
+            known.complain_at = Some(Instant::now() + COMPLAIN_EVERY);
+            warn!(
+                voter = refusal.voter,
+                reason = refusal.reason,
+                "a controller refuses this node"
+            );
+        }
+    }
+
+    async fn probe<'a>(
+        &self,
+        voter: &'a VoterAddress,
+    ) -> (&'a VoterAddress, Result<ProbeReply, tonic::Status>) {
+        let mut hello = self.inner.identity.hello(Some(voter.id));
+        hello
+            .controller_address
+            .clone_from(&self.inner.known.lock().own_address);
+        let request = ProbeRequest { hello: Some(hello) };
+        let answer = match self.channel(&voter.address) {
+            Ok(channel) => NodeClient::new(channel)
+                .probe(request)
+                .await
+                .map(tonic::Response::into_inner),
+            Err(error) => Err(tonic::Status::invalid_argument(error.to_string())),
+        };
+        (voter, answer)
+    }
+}
+
+/// The error for a probe round that found no active controller.
+fn verdict(answered: usize, voters: usize, mut refusals: Vec<VoterRejection>) -> LocateError {
+    let is_majority = refusals.len() > voters / 2;
+    let refused = (!refusals.is_empty()).then(|| refusals.swap_remove(0));
+    match refused {
+        Some(VoterRejection { voter, reason }) if is_majority => LocateError::Refused { voter, reason },
+        refused => LocateError::NoneActive {
+            answered,
+            voters,
+            refused,
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::{DirectoryId, IncarnationId};
+
+    use super::*;
+    use crate::config::HostPort;
+
+    fn address(node_id: i32, epoch: i32) -> ControllerAddress {
+        ControllerAddress {
+            node_id,
+            address: format!("127.0.0.1:{node_id}"),
+            epoch,
+        }
+    }
+
+    fn voter(id: i32) -> ControllerVoter {
+        ControllerVoter {
+            id: BrokerId(id),
+            address: HostPort {
+                host: "file".to_owned(),
+                port: id as u16,
+            },
+        }
+    }
+
+    #[test]
+    fn only_a_majority_refuses_for_good() {
+        let refusals = |count: usize| {
+            let refusal = VoterRejection {
+                voter: "102@h:1".to_owned(),
+                reason: "another cluster".to_owned(),
+            };
+            vec![refusal; count]
+        };
+        for (voters, refused, is_final) in [
+            (1, 1, true),
+            (3, 1, false),
+            (3, 2, true),
+            (4, 2, false),
+            (5, 3, true),
+        ] {
+            let error = verdict(0, voters, refusals(refused));
+            assert_eq!(
+                matches!(error, LocateError::Refused { .. }),
+                is_final,
+                "{refused} of {voters}"
+            );
+            assert!(error.to_string().contains("another cluster"), "{error}");
+        }
+        assert!(!verdict(1, 3, Vec::new()).to_string().contains("refuse"));
+    }
+
+    #[test]
+    fn a_controller_is_where_it_answered_itself() {
+        let identity = NodeIdentity::new(BrokerId(1), DirectoryId::random(), IncarnationId::random(), None);
+        let locator = ControllerLocator::new(Arc::new(identity), vec![voter(101), voter(102)]);
+        let active = |told: &ControllerAddress| {
+            locator.learn(told);
+            locator.known_active().expect("somebody is active")
+        };
+        // The other voters still report the original address.
+        assert_eq!(active(&address(101, 5)).address, "file:101");
+        locator.forget(&active(&address(101, 5)));
+        assert_eq!(
+            active(&address(101, 5)).address,
+            "127.0.0.1:101",
+            "the configuration failed"
+        );
+        locator.forget(&active(&address(101, 5)));
+        locator.reached(&VoterAddress {
+            id: BrokerId(101),
+            address: "file:101".to_owned(),
+        });
+        assert_eq!(active(&address(101, 5)).address, "file:101");
+        assert_eq!(
+            active(&address(103, 6)).address,
+            "127.0.0.1:103",
+            "not in the configuration"
+        );
+    }
+
+    #[tokio::test]
+    async fn who_votes_now_is_asked_beside_whom_the_configuration_names() {
+        let identity = NodeIdentity::new(BrokerId(1), DirectoryId::random(), IncarnationId::random(), None);
+        let locator = ControllerLocator::new(Arc::new(identity), vec![voter(101), voter(102)]);
+        let told = [(102, "file:102"), (104, "told:104")].map(|(node_id, address)| QuorumVoter {
+            node_id,
+            address: address.to_owned(),
+            ..QuorumVoter::default()
+        });
+        locator.learn_voters(&told);
+        locator.learn_voters(&[]);
+        let asked: Vec<_> = locator.voters().into_iter().map(|voter| voter.address).collect();
+        assert_eq!(asked, ["file:102", "told:104", "file:101"]);
+    }
+
+    #[test]
+    fn news_of_an_earlier_epoch_is_dropped() {
+        let identity = NodeIdentity::new(BrokerId(1), DirectoryId::random(), IncarnationId::random(), None);
+        let locator = ControllerLocator::new(Arc::new(identity), Vec::new());
+        locator.learn(&address(101, 5));
+        locator.learn(&address(102, 4));
+        let active = locator.known_active().unwrap();
+        assert_eq!((active.id, active.epoch), (BrokerId(101), LeaderEpoch(5)));
+
+        locator.forget(&active);
+        assert_eq!(locator.known_active(), None);
+        locator.learn(&address(102, 4));
+        assert_eq!(
+            locator.known_active(),
+            None,
+            "an older controller stays forgotten"
+        );
+        locator.learn(&address(103, 6));
+        locator.forget(&active);
+        assert_eq!(
+            locator.known_active().unwrap().id,
+            BrokerId(103),
+            "only what failed is forgotten"
+        );
+    }
+}

@@ -1,0 +1,313 @@
+//! The broker's client for the active controller. It locates the controller, follows failovers, and returns only once
+//! the result is visible in this broker's metadata.
+//!
+//! A request is retried only if that is safe: it never left this process, the controller responded that it is not
+//! active, or the request is idempotent. Otherwise a missing response is reported to the caller as an unknown outcome.
+
+mod barrier;
+mod error;
+mod locator;
+mod voter_notes;
+
+use std::error::Error as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::grpc::v1::controller_client::ControllerClient as ControllerRpc;
+use protocol::grpc::v1::{
+    AddVoterReply, AddVoterRequest, AllocateProducerIdsReply, AllocateProducerIdsRequest,
+    AlterClientQuotasReply, AlterClientQuotasRequest, AlterConfigsReply, AlterConfigsRequest,
+    AlterPartitionReassignmentsReply, AlterPartitionReassignmentsRequest, AlterPartitionsReply,
+    AlterPartitionsRequest, AlterScramCredentialsReply, AlterScramCredentialsRequest, AssignDirectoriesReply,
+    AssignDirectoriesRequest, ControllerReplyHeader, CreateAclsReply, CreateAclsRequest,
+    CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply, CreateTopicsRequest, DeleteAclsReply,
+    DeleteAclsRequest, DeleteTopicsReply, DeleteTopicsRequest, DescribeBalanceReply, DescribeBalanceRequest,
+    DescribeQuorumReply, DescribeQuorumRequest, DrainBrokerReply, DrainBrokerRequest, ElectLeadersReply,
+    ElectLeadersRequest, PrepareShutdownReply, PrepareShutdownRequest, RecoverPartitionsReply,
+    RecoverPartitionsRequest, RemoveVoterReply, RemoveVoterRequest, UnregisterBrokerReply,
+    UnregisterBrokerRequest, UpdateFeaturesReply, UpdateFeaturesRequest,
+};
+use protocol::{ErrorCode, Offset};
+use tokio::time::{Instant, timeout_at};
+use tonic::transport::Channel;
+use tracing::debug;
+
+pub(crate) use barrier::MetadataUnconfirmed;
+pub use error::ControllerError;
+pub use locator::{ActiveController, ControllerLocator, LocateError, VoterRejection};
+pub use voter_notes::{VoterAddress, VoterCache};
+
+use crate::control_plane::session::ImageStore;
+
+/// The largest message from a controller.
+const MAX_MESSAGE_BYTES: usize = 16 << 20;
+/// The initial retry delay. It doubles up to [`RETRY_PAUSE_MAX`].
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
+
+/// Whether a request may be retried even though the first attempt may have been applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Repeat {
+    /// The request is idempotent.
+    Harmless,
+    /// The request is not idempotent.
+    Never,
+}
+
+/// Whether the caller waits until the result is visible in this broker's metadata.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Visibility {
+    /// Return as soon as the response arrives.
+    Answer,
+    /// Wait until this broker's image has reached the response's committed offset.
+    OwnImage,
+}
+
+/// Replies that begin with a header.
+trait Reply {
+    fn header(&self) -> Option<&ControllerReplyHeader>;
+}
+
+/// The client for the active controller. Clones share the connections.
+#[derive(Clone, Debug)]
+pub struct ControllerClient {
+    locator: ControllerLocator,
+    images: ImageStore,
+    barrier: Arc<barrier::Barrier>,
+}
+
+macro_rules! calls {
+    ($($(#[$doc:meta])* $name:ident($request:ty) -> $reply:ty, $repeat:ident, $visibility:ident;)*) => {
+        impl ControllerClient {
+            $(
+                $(#[$doc])*
+                pub async fn $name(
+                    &self,
+                    request: $request,
+                    deadline: Instant,
+                ) -> Result<$reply, ControllerError> {
+                    self.call(
+                        request,
+                        deadline,
+                        Repeat::$repeat,
+                        Visibility::$visibility,
+                        async |mut rpc, request| {
+                            rpc.$name(request).await.map(tonic::Response::into_inner)
+                        },
+                    )
+                    .await
+                }
+            )*
+        }
+
+        $(impl Reply for $reply {
+            fn header(&self) -> Option<&ControllerReplyHeader> {
+                self.header.as_ref()
+            }
+        })*
+    };
+}
+
+calls! {
+    /// Creates topics. The deadline must be later than the request's `timeout_ms`.
+    create_topics(CreateTopicsRequest) -> CreateTopicsReply, Never, OwnImage;
+    /// Deletes topics.
+    delete_topics(DeleteTopicsRequest) -> DeleteTopicsReply, Never, OwnImage;
+    /// Adds partitions to topics.
+    create_partitions(CreatePartitionsRequest) -> CreatePartitionsReply, Never, OwnImage;
+    /// Sets and removes configuration keys.
+    alter_configs(AlterConfigsRequest) -> AlterConfigsReply, Never, OwnImage;
+    /// Elects preferred leaders, or any replica if an unclean election is requested.
+    elect_leaders(ElectLeadersRequest) -> ElectLeadersReply, Never, OwnImage;
+    /// Elects replicas that an operator has chosen. Repeating the request skips partitions that it already changed.
+    recover_partitions(RecoverPartitionsRequest) -> RecoverPartitionsReply, Never, OwnImage;
+    /// Starts or cancels reassignments. One that is already running is not started again.
+    alter_partition_reassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsReply, Harmless, OwnImage;
+    /// Proposes ISR changes. This is a compare-and-set, so a duplicate has no effect.
+    alter_partitions(AlterPartitionsRequest) -> AlterPartitionsReply, Harmless, Answer;
+    /// Reports which log directories hold which replicas. Idempotent.
+    assign_directories(AssignDirectoriesRequest) -> AssignDirectoriesReply, Harmless, Answer;
+    /// Allocates a block of producer ids. A block whose response was lost is never used.
+    allocate_producer_ids(AllocateProducerIdsRequest) -> AllocateProducerIdsReply, Harmless, Answer;
+    /// Starts or stops draining a broker. Idempotent.
+    drain_broker(DrainBrokerRequest) -> DrainBrokerReply, Harmless, OwnImage;
+    /// Describes the balancer's automatic reassignments. Read-only.
+    describe_balance(DescribeBalanceRequest) -> DescribeBalanceReply, Harmless, Answer;
+    /// Removes the registration of a broker that will not return.
+    unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerReply, Never, OwnImage;
+    /// Finalizes feature levels. Idempotent.
+    update_features(UpdateFeaturesRequest) -> UpdateFeaturesReply, Harmless, OwnImage;
+    /// Adds ACLs. Idempotent.
+    create_acls(CreateAclsRequest) -> CreateAclsReply, Harmless, OwnImage;
+    /// Removes ACLs. It is not retried, because a second response would not list the removed ACLs.
+    delete_acls(DeleteAclsRequest) -> DeleteAclsReply, Never, OwnImage;
+    /// Sets and removes users' credentials.
+    alter_scram_credentials(AlterScramCredentialsRequest) -> AlterScramCredentialsReply, Never, OwnImage;
+    /// Sets and removes quotas. Idempotent.
+    alter_client_quotas(AlterClientQuotasRequest) -> AlterClientQuotasReply, Harmless, OwnImage;
+    /// Adds a controller to the quorum. Idempotent.
+    add_voter(AddVoterRequest) -> AddVoterReply, Harmless, Answer;
+    /// Removes a controller from the quorum. It is not retried, because a second attempt would report an unknown voter.
+    remove_voter(RemoveVoterRequest) -> RemoveVoterReply, Never, Answer;
+    /// Describes the quorum. Read-only.
+    describe_quorum(DescribeQuorumRequest) -> DescribeQuorumReply, Harmless, Answer;
+}
+
+impl Reply for PrepareShutdownReply {
+    fn header(&self) -> Option<&ControllerReplyHeader> {
+        self.header.as_ref()
+    }
+}
+
+impl ControllerClient {
+    /// Asks whether the quorum can do without a node's controller. An older controller has no such check, and allows it.
+    pub async fn prepare_shutdown(
+        &self,
+        request: PrepareShutdownRequest,
+        deadline: Instant,
+    ) -> Result<PrepareShutdownReply, ControllerError> {
+        self.call(
+            request,
+            deadline,
+            Repeat::Harmless,
+            Visibility::Answer,
+            async |mut rpc, request| match rpc.prepare_shutdown(request).await {
+                Err(status) if status.code() == tonic::Code::Unimplemented => Ok(PrepareShutdownReply {
+                    header: Some(ControllerReplyHeader {
+                        error: Some(protocol::grpc::v1::KafkaError::default()),
+                        ..ControllerReplyHeader::default()
+                    }),
+                }),
+                reply => reply.map(tonic::Response::into_inner),
+            },
+        )
+        .await
+    }
+
+    /// Creates a client for the controllers that `locator` finds. `images` is this broker's metadata.
+    pub fn new(locator: ControllerLocator, images: ImageStore) -> Self {
+        Self {
+            locator,
+            images,
+            barrier: Arc::default(),
+        }
+    }
+
+    /// The last known active controller.
+    pub fn known_active(&self) -> Option<ActiveController> {
+        self.locator.known_active()
+    }
+
+    async fn call<Q: Clone, R: Reply>(
+        &self,
+        request: Q,
+        deadline: Instant,
+        repeat: Repeat,
+        visibility: Visibility,
+        send: impl AsyncFn(ControllerRpc<Channel>, Q) -> Result<R, tonic::Status>,
+    ) -> Result<R, ControllerError> {
+        let mut pause = RETRY_PAUSE;
+        let mut why = String::from("the deadline expired before the controller lookup began");
+        while Instant::now() < deadline {
+            let active = match timeout_at(deadline, self.locator.find()).await {
+                Ok(Ok(active)) => active,
+                Ok(Err(error)) => {
+                    why = error.to_string();
+                    rest(&mut pause, deadline).await;
+                    continue;
+                }
+                Err(_) => break,
+            };
+            let channel = match self.locator.channel(&active.address) {
+                Ok(channel) => channel,
+                Err(error) => {
+                    self.locator.forget(&active);
+                    why = format!("{}: {error}", active.address);
+                    rest(&mut pause, deadline).await;
+                    continue;
+                }
+            };
+            let rpc = ControllerRpc::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+            match timeout_at(deadline, send(rpc, request.clone())).await {
+                Err(_) => {
+                    return Err(ControllerError::OutcomeUnknown(format!(
+                        "controller {} did not answer in time",
+                        active.id
+                    )));
+                }
+                Ok(Err(status)) => {
+                    self.locator.forget(&active);
+                    debug!(controller = %active.id, %status, "call to the controller failed");
+                    if repeat == Repeat::Never && !nothing_was_sent(&status) {
+                        return Err(ControllerError::OutcomeUnknown(status.message().to_owned()));
+                    }
+                    status.message().clone_into(&mut why);
+                    rest(&mut pause, deadline).await;
+                }
+                Ok(Ok(reply)) => match self.judge(&reply, &active)? {
+                    Verdict::Done(offset) => {
+                        if visibility == Visibility::OwnImage
+                            && self.images.wait_for_offset(offset, deadline).await.is_err()
+                        {
+                            return Err(ControllerError::NotSeenYet);
+                        }
+                        return Ok(reply);
+                    }
+                    Verdict::AskAgain => {
+                        why = format!("controller {} is no longer active", active.id);
+                        rest(&mut pause, deadline).await;
+                    }
+                },
+            }
+        }
+        Err(ControllerError::Unreachable(why))
+    }
+
+    /// Interprets a reply's header: success at an offset, a rejection, or a controller that is not active.
+    fn judge(&self, reply: &impl Reply, asked: &ActiveController) -> Result<Verdict, ControllerError> {
+        let header = reply
+            .header()
+            .ok_or_else(|| ControllerError::Malformed(String::from("a reply without a header")))?;
+        let error = header.error.clone().unwrap_or_default();
+        let code = i16::try_from(error.code)
+            .ok()
+            .and_then(ErrorCode::from_code)
+            .unwrap_or(ErrorCode::UnknownServerError);
+        match code {
+            ErrorCode::None => Ok(Verdict::Done(Offset(header.committed_offset))),
+            ErrorCode::NotController => {
+                self.locator.forget(asked);
+                if let Some(active) = &header.active {
+                    self.locator.learn(active);
+                }
+                Ok(Verdict::AskAgain)
+            }
+            code => Err(ControllerError::Refused {
+                code,
+                message: error.message,
+            }),
+        }
+    }
+}
+
+enum Verdict {
+    Done(Offset),
+    AskAgain,
+}
+
+/// Whether the connection attempt failed, so that the controller never saw the request.
+fn nothing_was_sent(status: &tonic::Status) -> bool {
+    let mut cause = status.source();
+    while let Some(error) = cause {
+        if error.is::<tonic::ConnectError>() {
+            return true;
+        }
+        cause = error.source();
+    }
+    false
+}
+
+async fn rest(pause: &mut Duration, deadline: Instant) {
+    tokio::time::sleep_until(deadline.min(Instant::now() + *pause)).await;
+    *pause = (*pause * 2).min(RETRY_PAUSE_MAX);
+}

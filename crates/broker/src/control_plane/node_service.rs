@@ -1,0 +1,70 @@
+//! The broker's Node service, which reports its identity and the active controller that it knows to other nodes.
+
+use std::sync::Arc;
+
+use protocol::grpc::v1::node_server::{Node, NodeServer};
+use protocol::grpc::v1::{ControllerAddress, MetadataStatus, NodeProcess, ProbeReply, ProbeRequest};
+use tonic::{Request, Response, Status};
+
+use crate::control_plane::controller_client::ControllerLocator;
+use crate::control_plane::identity::NodeIdentity;
+use crate::control_plane::session::MetadataStore;
+
+/// The Node service of a broker.
+#[derive(Clone, Debug)]
+pub struct NodeService {
+    identity: Arc<NodeIdentity>,
+    locator: ControllerLocator,
+    /// `None` while the log directories are being opened.
+    metadata: Option<Arc<MetadataStore>>,
+}
+
+impl NodeService {
+    /// Creates a server that reports `identity` and the active controller that `locator` last saw.
+    pub fn server(
+        identity: Arc<NodeIdentity>,
+        locator: ControllerLocator,
+        metadata: Option<Arc<MetadataStore>>,
+    ) -> NodeServer<Self> {
+        NodeServer::new(Self {
+            identity,
+            locator,
+            metadata,
+        })
+    }
+}
+
+#[tonic::async_trait]
+impl Node for NodeService {
+    /// Handles the controller's probe. A response proves that this incarnation is alive.
+    async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
+        if let Some(hello) = &request.get_ref().hello {
+            self.identity.check(hello)?;
+        }
+        let active_controller = self.locator.known_active().map(|active| ControllerAddress {
+            node_id: active.id.get(),
+            address: active.address,
+            epoch: active.epoch.get(),
+        });
+        let starting = MetadataStatus {
+            starting: true,
+            ..MetadataStatus::default()
+        };
+        Ok(Response::new(ProbeReply {
+            metadata: Some(self.metadata.as_ref().map_or(starting, |store| store.status())),
+            hello: Some(self.identity.hello(None)),
+            active_controller,
+            quorum: None,
+        }))
+    }
+
+    async fn describe_process(
+        &self,
+        request: Request<ProbeRequest>,
+    ) -> Result<Response<NodeProcess>, Status> {
+        let hello = request.into_inner().hello;
+        let hello = hello.ok_or_else(|| Status::invalid_argument("the request has no greeting"))?;
+        self.identity.check(&hello)?;
+        Ok(Response::new(transport::own_process().await))
+    }
+}

@@ -1,0 +1,41 @@
+//! Applies the newest image to the replicas, then publishes it to the rest of the broker.
+
+use std::sync::Arc;
+
+use metadata::ClusterImage;
+use protocol::BrokerEpoch;
+use tokio_util::sync::CancellationToken;
+
+use super::ImageStore;
+use super::shared_state::SessionState;
+
+/// An image that contains the registration under this broker epoch.
+#[derive(Clone, Debug)]
+pub(super) struct ReadyImage {
+    pub(super) image: Arc<ClusterImage>,
+    pub(super) epoch: BrokerEpoch,
+}
+
+/// Applies the newest ready image until stopped. If several arrive while one is being applied, only the last is used.
+/// Whole images are compared, so nothing is lost.
+pub(super) async fn apply_images(standing: Arc<SessionState>, images: ImageStore, stop: CancellationToken) {
+    let mut ready = standing.ready.subscribe();
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return,
+            changed = ready.changed() => if changed.is_err() { return },
+        }
+        let (older, image);
+        let applying = {
+            let Some(begun) = standing.begin(&mut ready, images.current()) else {
+                continue;
+            };
+            (older, image) = (Arc::clone(&begun.older), Arc::clone(&begun.image));
+            standing
+                .consumer
+                .apply_image(&older, Arc::clone(&image), begun.epoch)
+        };
+        applying.await;
+        images.publish(image);
+    }
+}

@@ -1,0 +1,610 @@
+//! Keeps a session open with the active controller.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::grpc::v1::broker_message::Message as FromBroker;
+use protocol::grpc::v1::broker_session_client::BrokerSessionClient;
+use protocol::grpc::v1::{
+    BrokerMessage, BrokerState, ControllerMessage, DamagedPartition, Heartbeat, QuorumVoter, Register,
+};
+use protocol::{BrokerEpoch, Offset, TopicPartition};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::Streaming;
+use tracing::{error, info, warn};
+
+use super::applier::{ReadyImage, apply_images};
+use super::lease::watch_lease;
+use super::shared_state::SessionState;
+use super::size_reports::ReportedSizes;
+use super::state_machine::{Memory, SessionEnd, SessionProtocol, SessionRefused, Step};
+use super::{ImageConsumer, ImageStore, Introduction, MetadataStore, SessionStatus, SessionTimings};
+use crate::control_plane::controller_client::{ActiveController, ControllerLocator, LocateError};
+use crate::control_plane::identity::NodeIdentity;
+
+/// The maximum size of a message from a controller. A snapshot's entries are much smaller.
+const MAX_MESSAGE_BYTES: usize = 16 << 20;
+/// The capacity of the queue of messages to the controller. A controller that reads none of them also sends no
+/// responses, so the session times out.
+const OUTBOUND: usize = 16;
+/// The first pause between two attempts; it doubles up to [`RETRY_PAUSE_MAX`].
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
+/// How often an unreachable quorum is logged.
+const COMPLAIN_EVERY: Duration = Duration::from_secs(5);
+/// The pause after a quorum was rejected. `ottla quorum recover` listens for longer than this.
+const REJECTED_PAUSE: Duration = Duration::from_secs(1);
+/// How often the reason for the rejection is logged.
+const LOG_REJECTION_EVERY: Duration = Duration::from_secs(30);
+/// How long a broker that is shutting down looks for a controller.
+const LEAVE_WITHOUT_SESSION: Duration = Duration::from_secs(1);
+
+/// The session of a running broker.
+#[derive(Debug)]
+pub struct SessionHandle {
+    status: watch::Receiver<SessionStatus>,
+    want_shutdown: watch::Sender<bool>,
+    client: JoinHandle<Result<(), SessionRefused>>,
+}
+
+impl SessionHandle {
+    /// Subscribes to the session's status.
+    pub fn status(&self) -> watch::Receiver<SessionStatus> {
+        self.status.clone()
+    }
+
+    /// Requests a controlled shutdown and waits until all leaderships have moved or `bound` has elapsed. Returns
+    /// whether they have moved.
+    ///
+    /// Leaderships cannot move without a session, so in that case it waits only long enough to find a controller.
+    pub async fn leave(&self, bound: Duration) -> bool {
+        self.want_shutdown.send_replace(true);
+        let mut status = self.status.clone();
+        let moved = async {
+            loop {
+                let SessionStatus {
+                    registered,
+                    may_shut_down,
+                    ..
+                } = *status.borrow_and_update();
+                if may_shut_down {
+                    return true;
+                }
+                let patience = if registered { bound } else { LEAVE_WITHOUT_SESSION };
+                match timeout(patience, status.changed()).await {
+                    Ok(Ok(())) => {}
+                    Ok(Err(_)) | Err(_) => return false,
+                }
+            }
+        };
+        timeout(bound, moved).await.unwrap_or(false)
+    }
+
+    /// Waits for the session to end. Returns `Ok` after a requested stop, and otherwise the reason why this broker must
+    /// stop.
+    pub async fn ended(&mut self) -> Result<(), SessionRefused> {
+        match (&mut self.client).await {
+            Ok(result) => result,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            Err(_) => Ok(()),
+        }
+    }
+}
+
+/// The inputs for starting a session.
+pub struct SessionParts {
+    /// This node's identity.
+    pub identity: Arc<NodeIdentity>,
+    /// The registration data for the controller.
+    pub introduction: Introduction,
+    /// The session's intervals and timeouts.
+    pub timings: SessionTimings,
+    /// Finds the active controller.
+    pub locator: ControllerLocator,
+    /// Where images are published once they are applied.
+    pub images: ImageStore,
+    /// Applies images to the replicas.
+    pub consumer: Arc<dyn ImageConsumer>,
+    /// Where the epoch of each registration is published.
+    pub broker_epoch: watch::Sender<Option<BrokerEpoch>>,
+    /// The metadata that the broker has applied.
+    pub store: Arc<MetadataStore>,
+}
+
+impl std::fmt::Debug for SessionParts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SessionParts")
+            .field("introduction", &self.introduction)
+            .field("timings", &self.timings)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Opens the session and keeps it open until `stop` is cancelled or the broker is permanently rejected.
+pub fn start(parts: SessionParts, stop: CancellationToken) -> SessionHandle {
+    let SessionParts {
+        identity,
+        introduction,
+        timings,
+        locator,
+        images,
+        consumer,
+        broker_epoch,
+        store,
+    } = parts;
+    let standing = Arc::new(SessionState::new(consumer));
+    let want_shutdown = watch::Sender::new(false);
+    let status = standing.status.subscribe();
+    tokio::spawn(apply_images(Arc::clone(&standing), images.clone(), stop.clone()));
+    tokio::spawn(watch_lease(Arc::clone(&standing), timings.timeout, stop.clone()));
+    locator.announce(&introduction.internal_address);
+    let client = Client {
+        memory: Memory::new(identity.node_id(), store),
+        identity,
+        introduction,
+        timings,
+        locator,
+        images,
+        standing,
+        broker_epoch,
+        want_shutdown: want_shutdown.subscribe(),
+        stop,
+    };
+    SessionHandle {
+        status,
+        want_shutdown,
+        client: tokio::spawn(client.run()),
+    }
+}
+
+struct Client {
+    identity: Arc<NodeIdentity>,
+    introduction: Introduction,
+    timings: SessionTimings,
+    locator: ControllerLocator,
+    images: ImageStore,
+    standing: Arc<SessionState>,
+    broker_epoch: watch::Sender<Option<BrokerEpoch>>,
+    want_shutdown: watch::Receiver<bool>,
+    memory: Memory,
+    stop: CancellationToken,
+}
+
+/// How an attempt at a session ended.
+enum Attempt {
+    Stopped,
+    /// The session ended. If `after_registration` is set, the controller was reached and the retry backoff is reset.
+    Ended {
+        end: SessionEnd,
+        after_registration: bool,
+    },
+    NotFound(LocateError),
+}
+
+impl Client {
+    async fn run(mut self) -> Result<(), SessionRefused> {
+        let mut pause = RETRY_PAUSE;
+        let mut complain_at = Instant::now() + COMPLAIN_EVERY;
+        let mut taken_since = None;
+        let mut log_rejection_at = Instant::now();
+        loop {
+            let stop = self.stop.clone();
+            let attempt = tokio::select! {
+                () = stop.cancelled() => Attempt::Stopped,
+                attempt = self.attempt() => attempt,
+            };
+            self.standing
+                .status
+                .send_modify(|status| status.registered = false);
+            if let Some(reason) = self.foreign_quorum(&attempt) {
+                if Instant::now() >= log_rejection_at {
+                    log_rejection_at = Instant::now() + LOG_REJECTION_EVERY;
+                    error!(
+                        reason,
+                        "this broker does not follow the quorum; it stays up and is not ready"
+                    );
+                }
+                self.forget_quorum();
+                if stop
+                    .run_until_cancelled(tokio::time::sleep(REJECTED_PAUSE))
+                    .await
+                    .is_none()
+                {
+                    return Ok(());
+                }
+                continue;
+            }
+            let why = match attempt {
+                Attempt::Stopped => return Ok(()),
+                Attempt::NotFound(LocateError::Refused { voter, reason }) => {
+                    return Err(SessionRefused::ByController(format!("{voter}: {reason}")));
+                }
+                Attempt::NotFound(error @ LocateError::NoneActive { .. }) => error.to_string(),
+                Attempt::Ended {
+                    end,
+                    after_registration,
+                } => {
+                    if after_registration {
+                        taken_since = None;
+                        pause = RETRY_PAUSE;
+                        complain_at = Instant::now() + COMPLAIN_EVERY;
+                    }
+                    match end {
+                        SessionEnd::Refused(refused) => return Err(refused),
+                        SessionEnd::VouchedFor => continue,
+                        SessionEnd::Fenced => {
+                            warn!(
+                                "the controller fenced this broker: resigning leaderships and registering again"
+                            );
+                            self.standing.resign();
+                            String::from("fenced")
+                        }
+                        SessionEnd::NotActive(_) => String::from("the controller is not the active one"),
+                        SessionEnd::OlderController { found, highest } => {
+                            format!("a controller of epoch {found} is older than epoch {highest}")
+                        }
+                        SessionEnd::Broken(why) => why,
+                        SessionEnd::Taken(why) => {
+                            // This broker's previous session expires within the session timeout. If the id is still
+                            // taken after twice that time, another process is using it.
+                            let since = *taken_since.get_or_insert_with(Instant::now);
+                            if since.elapsed() > self.timings.timeout * 2 {
+                                return Err(SessionRefused::ByController(why));
+                            }
+                            why
+                        }
+                    }
+                }
+            };
+            if Instant::now() >= complain_at {
+                complain_at = Instant::now() + COMPLAIN_EVERY;
+                warn!(reason = %why, "no session with the controllers; retrying");
+            }
+            tokio::select! {
+                () = self.stop.cancelled() => return Ok(()),
+                () = tokio::time::sleep(pause) => {}
+            }
+            pause = (pause * 2).min(RETRY_PAUSE_MAX);
+        }
+    }
+
+    /// Why the quorum is not this broker's, if the broker has metadata that a recovery may need. A broker without any exits
+    /// instead, because it is merely misconfigured.
+    fn foreign_quorum(&self, attempt: &Attempt) -> Option<String> {
+        if let Attempt::Ended {
+            end: SessionEnd::Refused(SessionRefused::Replaced(replaced)),
+            ..
+        } = attempt
+        {
+            return Some(replaced.to_string());
+        }
+        self.memory.store.position()?;
+        match attempt {
+            Attempt::NotFound(error @ LocateError::Refused { .. }) => Some(error.to_string()),
+            Attempt::Ended {
+                end:
+                    SessionEnd::Refused(
+                        refused @ (SessionRefused::ForeignMetadata(_) | SessionRefused::OtherCluster { .. }),
+                    ),
+                ..
+            } => Some(refused.to_string()),
+            _ => None,
+        }
+    }
+
+    /// Drops everything that was learned from a rejected quorum, including its epoch. The next quorum is verified from its first
+    /// entry on, as after a restart.
+    fn forget_quorum(&mut self) {
+        if !self.standing.status.borrow().rejects_quorum {
+            self.standing.resign();
+            self.standing
+                .status
+                .send_modify(|status| status.rejects_quorum = true);
+        }
+        self.memory = Memory::new(self.identity.node_id(), Arc::clone(&self.memory.store));
+        self.locator.reset();
+    }
+
+    /// Finds the active controller and holds one session with it.
+    async fn attempt(&mut self) -> Attempt {
+        let active = match self.locator.find().await {
+            Ok(active) => active,
+            Err(error) => return Attempt::NotFound(error),
+        };
+        let opened = Instant::now();
+        let (outbound, inbound) = match self.open(&active).await {
+            Ok(stream) => stream,
+            Err(end) => {
+                self.locator.forget(&active);
+                return Attempt::Ended {
+                    end,
+                    after_registration: false,
+                };
+            }
+        };
+        let (end, after_registration) = self.converse(&active, opened, outbound, inbound).await;
+        if !matches!(end, SessionEnd::Fenced | SessionEnd::VouchedFor) {
+            self.locator.forget(&active);
+        }
+        let end = match end {
+            SessionEnd::Refused(refused) => self.confirm(&active, refused).await,
+            end => end,
+        };
+        if let SessionEnd::NotActive(Some(hint)) = &end {
+            self.locator.learn(hint);
+        }
+        Attempt::Ended {
+            end,
+            after_registration,
+        }
+    }
+
+    /// Confirms a rejection. It counts as the quorum's if the voters still name the rejecting controller as active, or
+    /// reject this broker themselves. A single controller may be an unrelated node at a voter's address, or restored
+    /// from a backup.
+    async fn confirm(&self, active: &ActiveController, refused: SessionRefused) -> SessionEnd {
+        match self.locator.find().await {
+            Ok(found) if found.id != active.id => {}
+            Ok(_) | Err(LocateError::Refused { .. }) => return SessionEnd::Refused(refused),
+            Err(LocateError::NoneActive { .. }) => {}
+        }
+        SessionEnd::Broken(format!("controller {} alone says: {refused}", active.id))
+    }
+
+    async fn open(
+        &self,
+        active: &ActiveController,
+    ) -> Result<(mpsc::Sender<BrokerMessage>, Streaming<ControllerMessage>), SessionEnd> {
+        let channel = self
+            .locator
+            .channel(&active.address)
+            .map_err(|error| SessionEnd::Broken(format!("{}: {error}", active.address)))?;
+        let (outbound, messages) = mpsc::channel(OUTBOUND);
+        let register = BrokerMessage {
+            message: Some(FromBroker::Register(self.register(active))),
+        };
+        outbound.try_send(register).expect("an empty channel has room");
+        let mut rpc = BrokerSessionClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        match timeout(self.timings.timeout, rpc.session(ReceiverStream::new(messages))).await {
+            Ok(Ok(response)) => Ok((outbound, response.into_inner())),
+            Ok(Err(status)) => Err(end_of(&status)),
+            Err(_) => Err(SessionEnd::Broken(format!(
+                "controller {} did not open a session in time",
+                active.id
+            ))),
+        }
+    }
+
+    fn register(&self, active: &ActiveController) -> Register {
+        let introduction = &self.introduction;
+        let last = self.memory.last_entry();
+        let mut hello = self.identity.hello(Some(active.id));
+        if let Some(lineage) = last.and_then(|last| last.lineage) {
+            hello.lineage_id = lineage.to_vec().into();
+        }
+        Register {
+            hello: Some(hello),
+            listeners: introduction.listeners.clone(),
+            internal_address: introduction.internal_address.clone(),
+            rack: introduction.rack.clone().unwrap_or_default(),
+            log_dirs: introduction
+                .log_dirs
+                .iter()
+                .map(|dir| dir.to_vec().into())
+                .collect(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            metadata_offset: last.map_or(-1, |last| last.offset.get()),
+            metadata_epoch: last.map_or(-1, |last| last.epoch.get()),
+            highest_controller_epoch: self.memory.highest_epoch.get(),
+            may_have_lost_data: introduction.may_have_lost_data,
+            damaged: introduction.damaged.iter().map(to_wire).collect(),
+            unusable_log_dirs: u32::try_from(introduction.unusable_log_dirs).unwrap_or(u32::MAX),
+            static_flush_messages: introduction.static_flush_messages.unwrap_or(0),
+            log_dir_epochs: introduction
+                .log_dir_epochs
+                .iter()
+                .map(|epoch| epoch.map_or(-1, BrokerEpoch::get))
+                .collect(),
+            log_dir_runs: introduction.log_dir_runs.clone(),
+            // Zero means no limit, so a broker without capacity reports one.
+            max_replicas: introduction.max_replicas.map_or(0, |most| most.max(1)),
+        }
+    }
+
+    /// Runs one session until it ends, receiving messages and sending heartbeats. Also returns whether the broker
+    /// registered. `opened` precedes the sending of the registration.
+    async fn converse(
+        &mut self,
+        active: &ActiveController,
+        opened: Instant,
+        outbound: mpsc::Sender<BrokerMessage>,
+        mut inbound: Streaming<ControllerMessage>,
+    ) -> (SessionEnd, bool) {
+        let mut conversation = SessionProtocol::new(&mut self.memory);
+        let mut applied = self.images.subscribe();
+        let mut failures = self.standing.consumer.failures();
+        let mut resignations = self.standing.resignations.subscribe();
+        let mut heartbeat = interval(self.timings.heartbeat);
+        heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // Every heartbeat gets a response, so silence means that the controller is down or unreachable.
+        let silence = (self.timings.timeout / 2).max(self.timings.heartbeat * 2);
+        let mut heard = Instant::now();
+        // The reported voters, held back until the quorum is verified.
+        let mut voters: Option<Vec<QuorumVoter>> = None;
+        let mut sizes = ReportedSizes::default();
+        loop {
+            if conversation.is_trusted()
+                && let Some(voters) = voters.take()
+            {
+                self.locator.learn_voters(&voters);
+            }
+            let heartbeat_due = tokio::select! {
+                _ = resignations.changed() => {
+                    let end = SessionEnd::Broken(String::from("the lease has expired"));
+                    return (end, conversation.epoch().is_some());
+                }
+                () = sleep_until(heard + silence) => {
+                    let end = SessionEnd::Broken(format!("controller {} fell silent", active.id));
+                    return (end, conversation.epoch().is_some());
+                }
+                message = inbound.message() => {
+                    heard = Instant::now();
+                    let step = match message {
+                        Ok(Some(message)) => conversation.on_message(message),
+                        Ok(None) => Err(SessionEnd::Broken(format!(
+                            "controller {} closed the session", active.id
+                        ))),
+                        Err(status) => Err(end_of(&status)),
+                    };
+                    match step {
+                        Err(end) => return (end, conversation.epoch().is_some()),
+                        Ok(Step::Nothing) => false,
+                        Ok(Step::VouchedFor) => return (SessionEnd::VouchedFor, false),
+                        Ok(Step::Registered { epoch, cluster_id }) => {
+                            if let Some(quorum) = cluster_id
+                                && !self.identity.join_cluster(quorum.clone())
+                                && let Some(own) = self.identity.cluster_id()
+                            {
+                                let refused = SessionRefused::OtherCluster { quorum, own: own.clone() };
+                                return (SessionEnd::Refused(refused), false);
+                            }
+                            info!(controller = %active.id, broker_epoch = %epoch, "registered");
+                            // Report it only once: the registration that carried it is committed.
+                            self.introduction.may_have_lost_data = false;
+                            self.introduction.damaged.clear();
+                            if conversation.is_trusted() {
+                                self.broker_epoch.send_replace(Some(epoch));
+                            }
+                            self.standing.status.send_modify(|status| status.registered = true);
+                            offer_image(&self.standing, &self.images, &conversation);
+                            true
+                        }
+                        Ok(Step::Image) => {
+                            // The epoch was held back until the quorum was verified.
+                            if *self.broker_epoch.borrow() != conversation.epoch() {
+                                self.broker_epoch.send_replace(conversation.epoch());
+                            }
+                            offer_image(&self.standing, &self.images, &conversation);
+                            false
+                        }
+                        Ok(Step::Voters(told)) => {
+                            voters = Some(told);
+                            false
+                        }
+                        Ok(Step::State(state)) => {
+                            if !state.fenced {
+                                self.images.note_contact(self.timings);
+                            }
+                            // A controller that may have been deposed sends only states that say "fenced".
+                            if conversation.is_trusted() && (state.caught_up || !state.fenced) {
+                                let until = heartbeat_sent(&state, opened, heard) + self.timings.timeout;
+                                self.images.confirm(Offset(state.committed_offset), until);
+                            }
+                            note_state(&self.standing, &state, self.images.is_stale());
+                            false
+                        }
+                    }
+                }
+                changed = applied.changed() => changed.is_ok(),
+                changed = self.want_shutdown.changed() => changed.is_ok(),
+                Ok(()) = failures.changed() => true,
+                _ = heartbeat.tick() => true,
+            };
+            if heartbeat_due && let Some(epoch) = conversation.epoch() {
+                heartbeat.reset();
+                let replica_bytes = sizes.news(Instant::now(), || self.standing.consumer.replica_sizes());
+                let applied_offset = applied.borrow_and_update().offset.map_or(-1, Offset::get);
+                let message = BrokerMessage {
+                    message: Some(FromBroker::Heartbeat(Heartbeat {
+                        broker_epoch: epoch.get(),
+                        applied_offset,
+                        sent_after_ms: opened.elapsed().as_millis() as u64,
+                        wall_clock_ms: self.standing.consumer.wall_clock_ms(),
+                        recovered: self
+                            .standing
+                            .consumer
+                            .recovered_replicas()
+                            .iter()
+                            .map(to_wire)
+                            .collect(),
+                        want_shutdown: *self.want_shutdown.borrow_and_update(),
+                        offline_log_dirs: self
+                            .standing
+                            .consumer
+                            .offline_directories()
+                            .iter()
+                            .map(|dir| dir.to_vec().into())
+                            .collect(),
+                        full_log_dirs: self
+                            .standing
+                            .consumer
+                            .full_directories()
+                            .iter()
+                            .map(|dir| dir.to_vec().into())
+                            .collect(),
+                        replica_bytes,
+                        log_dir_space: self.standing.consumer.directory_space(),
+                        failed: self
+                            .standing
+                            .consumer
+                            .failed_replicas()
+                            .iter()
+                            .map(to_wire)
+                            .collect(),
+                    })),
+                };
+                // If the queue is full, the controller is not reading and the session will time out.
+                let _ = outbound.try_send(message);
+            }
+        }
+    }
+}
+
+/// Passes the image to the applier if it contains this session's registration.
+fn offer_image(standing: &SessionState, images: &ImageStore, conversation: &SessionProtocol<'_>) {
+    if let Some((epoch, image)) = conversation.ready_image() {
+        standing
+            .status
+            .send_if_modified(|status| std::mem::take(&mut status.rejects_quorum));
+        let image = Arc::new(image.clone());
+        images.receive(&image);
+        standing.ready.send_replace(Some(ReadyImage { image, epoch }));
+    }
+}
+
+/// When the broker sent the heartbeat that `state` responds to. An older controller does not say. The arrival time is then used,
+/// which detects a lost controller but not a slow metadata stream.
+fn heartbeat_sent(state: &BrokerState, opened: Instant, arrived: Instant) -> Instant {
+    let after = state.heartbeat_sent_after_ms.map(Duration::from_millis);
+    after.map_or(arrived, |after| opened + after.min(arrived - opened))
+}
+
+fn note_state(standing: &SessionState, state: &BrokerState, is_stale: bool) {
+    standing.consumer.hear_cluster_clock(state.cluster_clock_ms);
+    standing.status.send_modify(|status| {
+        // A state can overtake the entries that it counts. The broker must not become ready while it would reject clients.
+        status.caught_up = state.caught_up && (status.caught_up || !is_stale);
+        status.unfenced = !state.fenced;
+        status.may_shut_down = state.may_shut_down;
+    });
+    if !state.fenced {
+        standing.contact.send_replace(Some(Instant::now()));
+    }
+}
+
+/// Maps a gRPC status to the end of the session. A controller that rejects this node's handshake also rejects its
+/// probes, which determine whether a majority does.
+fn end_of(status: &tonic::Status) -> SessionEnd {
+    SessionEnd::Broken(status.message().to_owned())
+}
+
+fn to_wire(partition: &TopicPartition) -> DamagedPartition {
+    DamagedPartition {
+        topic_id: partition.topic_id.to_vec().into(),
+        partition: partition.partition.get(),
+    }
+}

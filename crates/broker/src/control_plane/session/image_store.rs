@@ -1,0 +1,226 @@
+//! Holds the broker's current metadata image. Callers can read it without blocking, or wait for an offset.
+
+mod contact;
+mod freshness;
+
+use std::sync::Arc;
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use metadata::ClusterImage;
+use parking_lot::Mutex;
+use protocol::Offset;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use self::contact::Contact;
+use self::freshness::{Freshness, revokes_access};
+use super::SessionTimings;
+
+/// The broker's image of the cluster. Clones share the same image.
+///
+/// Only the session's applier publishes images, and only after the replicas have applied them. Once an offset is
+/// visible here, this broker is therefore acting on it.
+#[derive(Clone, Debug)]
+pub struct ImageStore {
+    current: Arc<ArcSwap<ClusterImage>>,
+    published: Arc<watch::Sender<Arc<ClusterImage>>>,
+    received: Arc<watch::Sender<Arc<ClusterImage>>>,
+    contact: Arc<ArcSwapOption<Contact>>,
+    freshness: Arc<Mutex<Freshness>>,
+    /// When the image becomes stale: the result of `freshness`, which requests read without a lock.
+    stale_at: Arc<ArcSwapOption<Instant>>,
+}
+
+/// The image did not reach the offset in time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("this broker's metadata did not reach offset {wanted} in time: it is at {reached:?}")]
+pub struct ImageBehind {
+    /// The offset that was awaited.
+    pub wanted: Offset,
+    /// The image's offset at the deadline.
+    pub reached: Option<Offset>,
+}
+
+impl Default for ImageStore {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl server::listener::ImageSource for ImageStore {
+    fn current(&self) -> Arc<ClusterImage> {
+        Self::current(self)
+    }
+}
+
+impl ImageStore {
+    /// A store with the empty image.
+    pub fn new() -> Self {
+        let image = Arc::new(ClusterImage::default());
+        Self {
+            current: Arc::new(ArcSwap::new(Arc::clone(&image))),
+            published: Arc::new(watch::Sender::new(Arc::clone(&image))),
+            received: Arc::new(watch::Sender::new(image)),
+            contact: Arc::default(),
+            freshness: Arc::default(),
+            stale_at: Arc::default(),
+        }
+    }
+
+    /// Returns the current image without locking.
+    pub fn current(&self) -> Arc<ClusterImage> {
+        self.current.load_full()
+    }
+
+    /// Subscribes to images, starting with the current one. A slow reader may skip images but never sees them out of
+    /// order.
+    pub fn subscribe(&self) -> watch::Receiver<Arc<ClusterImage>> {
+        self.published.subscribe()
+    }
+
+    /// Waits until the image contains `offset`.
+    pub async fn wait_for_offset(
+        &self,
+        offset: Offset,
+        deadline: Instant,
+    ) -> Result<Arc<ClusterImage>, ImageBehind> {
+        let mut images = self.subscribe();
+        let reached = images.wait_for(|image| image.offset >= Some(offset));
+        match tokio::time::timeout_at(deadline, reached).await {
+            Ok(Ok(image)) => Ok(Arc::clone(&image)),
+            // The store holds the sender, so the channel never closes while `self` lives.
+            Ok(Err(_)) | Err(_) => Err(ImageBehind {
+                wanted: offset,
+                reached: self.current().offset,
+            }),
+        }
+    }
+
+    /// The newest image from the controller. The replicas may not have applied it yet, so it only shows what is about
+    /// to change.
+    pub(crate) fn received(&self) -> Arc<ClusterImage> {
+        Arc::clone(&self.received.borrow())
+    }
+
+    /// Waits until the [received](Self::received) image contains `offset`; `None` at the deadline.
+    pub(crate) async fn wait_until_received(
+        &self,
+        offset: Offset,
+        deadline: Instant,
+    ) -> Option<Arc<ClusterImage>> {
+        let mut images = self.received.subscribe();
+        let reached = images.wait_for(|image| image.offset >= Some(offset));
+        let image = tokio::time::timeout_at(deadline, reached).await.ok()?.ok()?;
+        Some(Arc::clone(&image))
+    }
+
+    /// Whether a recent heartbeat response rules out that the controller has fenced this broker for its silence.
+    pub(crate) fn is_in_contact(&self) -> bool {
+        let contact = self.contact.load();
+        contact
+            .as_ref()
+            .is_some_and(|contact| contact.covers(Instant::now()))
+    }
+
+    /// Notes a heartbeat response that says that this broker is not fenced.
+    pub fn note_contact(&self, timings: SessionTimings) {
+        let last = self.contact.load().as_deref().copied();
+        let renewed = Contact::renewed(last, Instant::now(), timings);
+        self.contact.store(Some(Arc::new(renewed)));
+    }
+
+    /// Notes a controller's committed offset. Once the ACLs and users at that offset are in effect, the image is fresh `until` then.
+    pub(crate) fn confirm(&self, committed: Offset, until: Instant) {
+        self.update_freshness(|freshness| freshness.on_response(committed, until, Instant::now()));
+    }
+
+    fn update_freshness(&self, change: impl FnOnce(&mut Freshness)) {
+        let mut freshness = self.freshness.lock();
+        change(&mut freshness);
+        self.stale_at.store(freshness.until().map(Arc::new));
+    }
+
+    /// Whether a revocation of rights or credentials may have been committed more than a session timeout ago without being in effect here.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.fresh_until().is_none()
+    }
+
+    /// Waits until the image [is stale](Self::is_stale).
+    pub(crate) async fn until_stale(&self) {
+        while let Some(deadline) = self.fresh_until() {
+            tokio::time::sleep_until(deadline).await;
+        }
+    }
+
+    fn fresh_until(&self) -> Option<Instant> {
+        self.stale_at
+            .load()
+            .as_deref()
+            .copied()
+            .filter(|at| Instant::now() < *at)
+    }
+
+    /// Notes an image that waits for the applier.
+    pub(crate) fn receive(&self, image: &Arc<ClusterImage>) {
+        self.received.send_if_modified(|received| {
+            let is_newer = image.offset >= received.offset;
+            if is_newer {
+                // The first ACLs and users must be in effect before any client is served.
+                let changes_access = self.current.load().offset.is_none() || revokes_access(received, image);
+                self.update_freshness(|freshness| freshness.on_received(image.offset, changes_access));
+                *received = Arc::clone(image);
+            }
+            is_newer
+        });
+    }
+
+    /// Makes `image` the current one. Only the session's applier may call this.
+    pub fn publish(&self, image: Arc<ClusterImage>) {
+        self.receive(&image);
+        self.current.store(Arc::clone(&image));
+        self.update_freshness(|freshness| freshness.on_applied(image.offset));
+        self.published.send_replace(image);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn image_at(offset: i64) -> Arc<ClusterImage> {
+        let mut image = ClusterImage::default();
+        image.offset = Some(Offset(offset));
+        Arc::new(image)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_ends_with_the_offset_or_the_deadline() {
+        let store = ImageStore::new();
+        store.publish(image_at(3));
+        let soon = Instant::now() + Duration::from_secs(1);
+        assert_eq!(
+            store
+                .wait_for_offset(Offset(2), soon)
+                .await
+                .map(|image| image.offset),
+            Ok(Some(Offset(3)))
+        );
+        let behind = store.wait_for_offset(Offset(4), soon).await;
+        assert_eq!(
+            behind.map(|image| image.offset),
+            Err(ImageBehind {
+                wanted: Offset(4),
+                reached: Some(Offset(3))
+            })
+        );
+
+        let later = Instant::now() + Duration::from_secs(1);
+        let (waited, ()) = tokio::join!(store.wait_for_offset(Offset(4), later), async {
+            store.publish(image_at(4));
+        });
+        assert!(waited.is_ok());
+        assert_eq!(store.current().offset, Some(Offset(4)));
+    }
+}

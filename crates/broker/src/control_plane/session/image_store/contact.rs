@@ -1,0 +1,61 @@
+//! Whether the controller's heartbeat responses prove that this broker has not been fenced.
+
+use tokio::time::Instant;
+
+use crate::control_plane::session::SessionTimings;
+
+/// The period in which the last heartbeat response rules out that the broker was fenced for its silence.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Contact {
+    from: Instant,
+    until: Instant,
+}
+
+impl Contact {
+    /// The period after a response that was read at `now`.
+    ///
+    /// It ends before the session timeout, because the controller counts from the request. After a gap it begins one
+    /// heartbeat later: a process that was paused first reads responses that have waited in its socket.
+    pub(super) fn renewed(last: Option<Self>, now: Instant, timings: SessionTimings) -> Self {
+        let margin = timings.heartbeat.min(timings.timeout / 4);
+        let from = match last {
+            Some(last) if now < last.until => last.from,
+            Some(_) => now + margin,
+            None => now,
+        };
+        Self {
+            from,
+            until: now + timings.timeout.saturating_sub(margin),
+        }
+    }
+
+    pub(super) fn covers(self, now: Instant) -> bool {
+        (self.from..self.until).contains(&now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_response_read_after_a_pause_proves_nothing_yet() {
+        let timings = SessionTimings {
+            heartbeat: Duration::from_millis(500),
+            timeout: Duration::from_secs(3),
+        };
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        let first = Contact::renewed(None, at(0), timings);
+        let second = Contact::renewed(Some(first), at(500), timings);
+        assert!(second.covers(at(500)) && second.covers(at(2_999)));
+        assert!(!second.covers(at(3_000)));
+
+        let woken = Contact::renewed(Some(second), at(9_000), timings);
+        let buffered = Contact::renewed(Some(woken), at(9_001), timings);
+        assert!(!buffered.covers(at(9_002)));
+        assert!(buffered.covers(at(9_500)));
+    }
+}

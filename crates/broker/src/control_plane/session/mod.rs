@@ -1,0 +1,159 @@
+//! The broker's session with the active controller, which delivers the cluster's metadata image.
+//!
+//! There are three tasks. The *client* holds the stream, applies committed entries to an image, sends heartbeats, and
+//! locates the active controller again when the stream ends. The *applier* applies the newest image to the replicas and
+//! then publishes it; heartbeats continue however long that takes. The *lease* resigns leaderships after the session
+//! timeout passes without contact with a controller.
+//!
+//! No image is published or applied until it contains the broker's own registration. Earlier entries describe a
+//! previous process, whose epochs this one must not resume.
+//!
+//! The broker also rejects a quorum that lacks metadata which the broker has applied, in this run or an earlier one.
+//! Following it would truncate valid logs or mark them as stray. The applied metadata is stored in the log directories.
+//! A process without an image first presents the last stored entry, as if resuming from it. Once the controller has
+//! found that entry in its log, the next session requests the full metadata. A broker that rejects the quorum stays up
+//! and keeps retrying, so that `ottla quorum recover` can read its metadata.
+
+mod accepted_recovery;
+mod applier;
+mod client;
+mod foreign_metadata;
+mod image_store;
+mod last_metadata;
+mod lease;
+mod metadata_journal;
+mod metadata_store;
+mod shared_state;
+mod size_reports;
+mod state_machine;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use metadata::ClusterImage;
+use protocol::grpc::v1::{DirectoryRuns, DirectorySpace, Listener};
+use protocol::{BrokerEpoch, DirectoryId, TopicPartition};
+use tokio::sync::watch;
+
+pub use client::{SessionHandle, SessionParts, start};
+pub use foreign_metadata::{ForeignMetadata, ReplacedQuorum};
+pub use image_store::{ImageBehind, ImageStore};
+pub use metadata_journal::read_stored_metadata;
+pub use metadata_store::MetadataStore;
+pub use state_machine::SessionRefused;
+
+/// Receives metadata images and notice of lost sessions. This broker's replicas implement it.
+pub trait ImageConsumer: Send + Sync + 'static {
+    /// Moves the replicas from the image `older` to `newer`. `epoch` is this broker's current epoch. If
+    /// [`ImageConsumer::resign_all`] is called after this call, even before the future's first poll, no replica becomes
+    /// leader through this image.
+    fn apply_image<'a>(
+        &'a self,
+        older: &'a ClusterImage,
+        newer: Arc<ClusterImage>,
+        epoch: BrokerEpoch,
+    ) -> BoxFuture<'a, ()>;
+
+    /// Resigns all leaderships, because the controller has fenced this broker or must be assumed to have.
+    fn resign_all(&self);
+
+    /// Replicas that failed on this broker's disks and must leave ISR and leadership.
+    fn failed_replicas(&self) -> Vec<TopicPartition>;
+
+    /// Log directories that went offline since the start.
+    fn offline_directories(&self) -> Vec<DirectoryId>;
+
+    /// Log directories whose disks are currently too full to accept produce requests.
+    fn full_directories(&self) -> Vec<DirectoryId> {
+        Vec::new()
+    }
+
+    /// The space of each online log directory.
+    fn directory_space(&self) -> Vec<DirectorySpace> {
+        Vec::new()
+    }
+
+    /// The size in bytes of each replica on this broker.
+    fn replica_sizes(&self) -> Vec<(TopicPartition, u64)> {
+        Vec::new()
+    }
+
+    /// Failed replicas that are usable again. The controller may have no other leader for their partitions.
+    fn recovered_replicas(&self) -> Vec<TopicPartition> {
+        Vec::new()
+    }
+
+    /// A counter that changes whenever a result of the methods above does, so that the controller is notified
+    /// immediately.
+    fn failures(&self) -> watch::Receiver<u64>;
+
+    /// This machine's clock in milliseconds since 1970, for the controller to compare. 0 means not reported.
+    fn wall_clock_ms(&self) -> i64 {
+        0
+    }
+
+    /// Receives the cluster's majority time from the controller, in milliseconds since 1970. 0 means unknown.
+    fn hear_cluster_clock(&self, _cluster_ms: i64) {}
+}
+
+/// The session's intervals and timeouts.
+#[derive(Clone, Copy, Debug)]
+pub struct SessionTimings {
+    /// The heartbeat interval.
+    pub heartbeat: Duration,
+    /// After this long without contact, the broker considers itself fenced.
+    pub timeout: Duration,
+}
+
+/// The information with which a broker registers.
+#[derive(Clone, Debug)]
+pub struct Introduction {
+    /// The listeners that clients connect to.
+    pub listeners: Vec<Listener>,
+    /// `host:port` of the internal port.
+    pub internal_address: String,
+    /// `broker.rack`.
+    pub rack: Option<String>,
+    /// Every online log directory.
+    pub log_dirs: Vec<DirectoryId>,
+    /// For each log directory, the broker epoch under which it was last used, if recorded. Empty if this process could
+    /// not store its incarnation id in every directory, so that none is mistaken for a stale copy.
+    pub log_dir_epochs: Vec<Option<BrokerEpoch>>,
+    /// For each log directory, the processes that may have registered without storing an epoch there.
+    pub log_dir_runs: Vec<DirectoryRuns>,
+    /// The number of configured log directories that were unusable at startup. Their replicas may come back later.
+    pub unusable_log_dirs: usize,
+    /// The maximum number of replicas that this process can open files for, if there is a limit.
+    pub max_replicas: Option<u32>,
+    /// Whether records that the previous process acknowledged may have been lost.
+    pub may_have_lost_data: bool,
+    /// `log.flush.interval.messages`, if this node's configuration file sets it. The controller must know which
+    /// partitions were acknowledged from the page cache.
+    pub static_flush_messages: Option<i64>,
+    /// Partitions that were truncated or lost data during log recovery.
+    pub damaged: Vec<TopicPartition>,
+}
+
+/// The state of the broker's session with the controller.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SessionStatus {
+    /// A session is open and the broker is registered in it.
+    pub registered: bool,
+    /// The controller reports that the broker has caught up with the metadata log.
+    pub caught_up: bool,
+    /// The broker may lead partitions and serve clients. This is false until the controller unfences the broker, and
+    /// again once the broker is fenced or must assume so.
+    pub unfenced: bool,
+    /// All leaderships have moved to other brokers, so a controlled shutdown may complete.
+    pub may_shut_down: bool,
+    /// The last quorum that was found is not the one whose metadata this broker has applied.
+    pub rejects_quorum: bool,
+}
+
+impl SessionStatus {
+    /// Whether the broker serves clients.
+    pub fn is_ready(self) -> bool {
+        self.registered && self.caught_up && self.unfenced
+    }
+}

@@ -1,0 +1,46 @@
+//! Serves the Kafka protocol on the client port, once the broker is ready.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tracing::debug;
+
+use crate::api::auth::Verifier;
+use crate::api::kafka::connection;
+use crate::api::kafka::connection::ConnectionInfo;
+use crate::context::BrokerContext;
+use server::listener::{KafkaService, Peer, SniffedStream};
+use server::log_limiter::LogRateLimiter;
+
+/// Serves the Kafka connections of one listener.
+pub(super) struct KafkaPort {
+    pub(super) listener: Arc<str>,
+    pub(super) context: Arc<BrokerContext>,
+    /// Set if clients must authenticate.
+    pub(super) verifier: Option<Arc<Verifier>>,
+    /// Limits log lines about connections that the broker closes.
+    pub(super) complaints: LogRateLimiter,
+    /// False until the broker first becomes ready. Until then connections are closed immediately, so that clients try
+    /// another broker.
+    pub(super) open: watch::Receiver<bool>,
+}
+
+impl KafkaService for KafkaPort {
+    fn serve(&self, stream: SniffedStream, peer: Peer, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        if !*self.open.borrow() {
+            debug!(peer = %peer.address, "connection closed: the broker does not serve yet");
+            return futures::future::ready(()).boxed();
+        }
+        let info = ConnectionInfo {
+            listener: Arc::clone(&self.listener),
+            peer: peer.address,
+            principal: peer.principal,
+            verifier: self.verifier.clone(),
+            complaints: self.complaints.clone(),
+        };
+        connection::serve(stream, Arc::clone(&self.context), info, stop).boxed()
+    }
+}

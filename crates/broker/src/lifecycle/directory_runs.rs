@@ -1,0 +1,88 @@
+//! Tracks the processes that may have registered the broker but died before storing their broker epoch.
+//!
+//! A log directory stores the broker epoch under which it was last used. If that is older than the registration's
+//! epoch, the controller treats the directory as a stale copy. A process that dies between registering and storing its
+//! epoch would look the same. Each process therefore first adds its incarnation id to the file `registering` in every
+//! directory, one id per line. The ids are removed once the epoch is stored.
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use protocol::grpc::v1::DirectoryRuns;
+use protocol::{BrokerEpoch, IncarnationId};
+use storage::format::clean_shutdown::read_last_epoch;
+use tracing::warn;
+
+const FILE: &str = "registering";
+/// The maximum number of ids kept for starts that did not store an epoch. The last registration is among them, unless
+/// this many later starts reached no controller.
+const MOST: usize = 100;
+
+/// Durably adds the id to each directory, and returns the ids stored there. Blocking.
+pub(super) fn leave(directories: &[PathBuf], incarnation: IncarnationId) -> io::Result<Vec<DirectoryRuns>> {
+    let leave = |directory: &PathBuf| {
+        let mut runs = read(directory)?;
+        let earlier = runs.clone();
+        runs.push(incarnation);
+        let surplus = runs.len().saturating_sub(MOST);
+        let mut lines = Vec::new();
+        for id in &runs[surplus..] {
+            writeln!(lines, "{id}")?;
+        }
+        storage::write_atomically(&directory.join(FILE), &lines)?;
+        Ok(DirectoryRuns {
+            incarnations: earlier.iter().map(|id| id.to_vec().into()).collect(),
+        })
+    };
+    directories.iter().map(leave).collect()
+}
+
+/// Removes the ids now that the epoch is stored. A directory that had no space for the epoch keeps them. Blocking.
+pub(super) fn settle(directories: &[PathBuf], epoch: BrokerEpoch) {
+    for directory in directories {
+        let settled = match read_last_epoch(directory) {
+            Ok(noted) if noted == Some(epoch) => storage::remove_durably(&directory.join(FILE)),
+            Ok(_) => Ok(()),
+            Err(error) => Err(error),
+        };
+        if let Err(error) = settled {
+            warn!(dir = %directory.display(), %error, "the file {FILE} stays until the next start");
+        }
+    }
+}
+
+/// Reads the ids. Torn lines are skipped, because their process never registered.
+fn read(directory: &Path) -> io::Result<Vec<IncarnationId>> {
+    let bytes = storage::read_if_present(&directory.join(FILE))?.unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    Ok(text.lines().filter_map(|line| line.parse().ok()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::format::clean_shutdown::write_last_epoch;
+
+    use super::*;
+
+    #[test]
+    fn a_process_is_named_until_its_epoch_is_noted() {
+        let dir = tempfile::tempdir().unwrap();
+        let dirs = [dir.path().to_owned()];
+        let runs: Vec<_> = (0..3).map(|_| IncarnationId::random()).collect();
+        for (earlier, &run) in runs.iter().enumerate() {
+            let told = leave(&dirs, run).unwrap();
+            let expected: Vec<_> = runs[..earlier].iter().map(|id| id.to_vec()).collect();
+            assert_eq!(told[0].incarnations, expected);
+        }
+        settle(&dirs, BrokerEpoch(7));
+        assert_eq!(read(dir.path()).unwrap(), runs, "the epoch is not noted");
+        write_last_epoch(dir.path(), BrokerEpoch(7)).unwrap();
+        settle(&dirs, BrokerEpoch(7));
+        assert_eq!(read(dir.path()).unwrap(), []);
+
+        for _ in 0..MOST + 5 {
+            leave(&dirs, IncarnationId::random()).unwrap();
+        }
+        assert_eq!(read(dir.path()).unwrap().len(), MOST);
+    }
+}

@@ -1,0 +1,191 @@
+//! The controller-related state that each log directory stores: the broker epoch under which it was last used, and the
+//! applied metadata. Both are durable before replicas act on them.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::ClusterImage;
+use parking_lot::Mutex;
+use protocol::grpc::v1::DirectoryRuns;
+use protocol::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, TopicPartition};
+use storage::{LogManager, NamedDirectory};
+use tokio_util::sync::CancellationToken;
+use tracing::{error, warn};
+
+use super::directory_runs;
+use crate::control_plane::controller_client::VoterCache;
+use crate::control_plane::session::MetadataStore;
+
+/// The interval of [`MetadataStore::checkpoint`].
+const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
+
+/// The stored state of all usable log directories.
+#[derive(Debug)]
+pub(super) struct DirectoryMemory {
+    logs: Arc<LogManager>,
+    paths: Vec<PathBuf>,
+    directories: Vec<Remembered>,
+    metadata: Arc<MetadataStore>,
+    voters: Arc<VoterCache>,
+    epoch: Mutex<Option<BrokerEpoch>>,
+}
+
+#[derive(Debug)]
+struct Remembered {
+    id: DirectoryId,
+    epoch: Option<BrokerEpoch>,
+    /// The earlier incarnations. `None` if this process could not record its own id.
+    runs: Option<DirectoryRuns>,
+}
+
+impl DirectoryMemory {
+    /// Reads the stored state and records this process's incarnation id. `epochs` are in the order of
+    /// [`LogManager::directories`]. Blocking.
+    pub(super) fn read(
+        log_dirs: &[PathBuf],
+        logs: Arc<LogManager>,
+        epochs: &[Option<BrokerEpoch>],
+        incarnation: IncarnationId,
+    ) -> Self {
+        let online = |path: &PathBuf| match logs.directory_at(path) {
+            NamedDirectory::Online(id) => Some((path.clone(), id)),
+            _ => None,
+        };
+        let online: Vec<_> = log_dirs.iter().filter_map(online).collect();
+        let metadata = Arc::new(MetadataStore::open(&online));
+        let (paths, ids): (Vec<PathBuf>, Vec<DirectoryId>) = online.into_iter().unzip();
+        let voters = Arc::new(VoterCache::read(&paths));
+        let runs = directory_runs::leave(&paths, incarnation)
+            .inspect_err(|error| warn!(%error, "a log directory restored from a backup may go undetected"));
+        let runs = runs.map_or_else(
+            |_| vec![None; ids.len()],
+            |runs| runs.into_iter().map(Some).collect(),
+        );
+        let known: Vec<_> = logs.directories().into_iter().zip(epochs).collect();
+        let epoch_of = |id| {
+            known
+                .iter()
+                .find(|(known, _)| *known == id)
+                .and_then(|(_, epoch)| **epoch)
+        };
+        let remembered = ids.into_iter().zip(runs).map(|(id, runs)| Remembered {
+            id,
+            epoch: epoch_of(id),
+            runs,
+        });
+        Self {
+            directories: remembered.collect(),
+            logs,
+            paths,
+            metadata,
+            voters,
+            epoch: Mutex::default(),
+        }
+    }
+
+    /// The broker epochs under which these directories were last used. Empty if any of them may lack an incarnation id.
+    pub(super) fn epochs_of(&self, ids: &[DirectoryId]) -> Vec<Option<BrokerEpoch>> {
+        let told = self.of(ids);
+        let told = told.map(|found| found.iter().map(|directory| directory.epoch).collect());
+        told.unwrap_or_default()
+    }
+
+    /// The incarnations that may have registered the broker since those epochs were stored.
+    pub(super) fn runs_of(&self, ids: &[DirectoryId]) -> Vec<DirectoryRuns> {
+        let told = self.of(ids);
+        let told = told.map(|found| {
+            found
+                .iter()
+                .filter_map(|directory| directory.runs.clone())
+                .collect()
+        });
+        told.unwrap_or_default()
+    }
+
+    fn of(&self, ids: &[DirectoryId]) -> Option<Vec<&Remembered>> {
+        let find = |id: &DirectoryId| {
+            let mut known = self.directories.iter();
+            known.find(|directory| directory.id == *id && directory.runs.is_some())
+        };
+        ids.iter().map(find).collect()
+    }
+
+    /// The store of applied metadata.
+    pub(super) fn metadata(&self) -> &Arc<MetadataStore> {
+        &self.metadata
+    }
+
+    /// The cached quorum voters.
+    pub(super) fn voters(&self) -> &Arc<VoterCache> {
+        &self.voters
+    }
+
+    /// Stores the image and the broker epoch. Call it before the replicas of `broker` act on them.
+    pub(super) async fn note(
+        self: &Arc<Self>,
+        broker: BrokerId,
+        image: &Arc<ClusterImage>,
+        epoch: BrokerEpoch,
+    ) {
+        self.metadata.store(image).await;
+        if *self.epoch.lock() == Some(epoch) {
+            return;
+        }
+        let waiting = waiting_for_disks(broker, image, &self.logs.directories());
+        if waiting > 0 {
+            warn!(
+                partitions = waiting,
+                "partitions stay without a leader: their last copy is in a log directory that is not here, or only as it \
+                 was in the past; check log.dirs, mounts and restored folders, or, if it is gone for good, give it up \
+                 with `ottla partitions recover`"
+            );
+        }
+        let memory = Arc::clone(self);
+        let noted = tokio::task::spawn_blocking(move || memory.note_epoch(epoch));
+        if let Err(error) = noted.await {
+            error!(%error, "failed to store the state received from the controllers");
+        }
+    }
+
+    fn note_epoch(&self, epoch: BrokerEpoch) {
+        match self.logs.note_broker_epoch(epoch) {
+            Ok(()) => {
+                directory_runs::settle(&self.paths, epoch);
+                *self.epoch.lock() = Some(epoch);
+            }
+            // The failing directory is offline by now. The next image triggers a retry.
+            Err(error) => warn!(%error, %epoch, "failed to store the broker epoch in every log directory"),
+        }
+    }
+
+    /// Checkpoints the applied metadata periodically, until `stop`.
+    pub(super) async fn keep_up(self: Arc<Self>, stop: CancellationToken) {
+        let follow = async {
+            loop {
+                tokio::time::sleep(CHECKPOINT_EVERY).await;
+                let metadata = Arc::clone(&self.metadata);
+                if tokio::task::spawn_blocking(move || metadata.checkpoint())
+                    .await
+                    .is_err()
+                {
+                    return;
+                }
+            }
+        };
+        stop.run_until_cancelled(follow).await;
+    }
+}
+
+/// The number of partitions that are leaderless because one of this broker's directories is missing.
+fn waiting_for_disks(broker: BrokerId, image: &ClusterImage, directories: &[DirectoryId]) -> usize {
+    let held = image.partitions_by_broker.get(&broker).into_iter().flatten();
+    let is_waiting = |tp: &&TopicPartition| {
+        image.partition(**tp).is_some_and(|partition| {
+            let home = partition.directory_of(broker).unwrap_or(DirectoryId::ZERO);
+            let is_missing = !home.is_zero() && !directories.contains(&home);
+            is_missing && partition.leader.is_none() && partition.elr.contains(&broker)
+        })
+    };
+    held.filter(is_waiting).count()
+}

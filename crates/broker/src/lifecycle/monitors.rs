@@ -1,0 +1,30 @@
+//! Background tasks that connect the monitoring modules to a running broker.
+
+use std::sync::Arc;
+
+use server::http::TransientSeries;
+use tokio_util::sync::CancellationToken;
+
+use crate::context::BrokerContext;
+use crate::monitoring::group_lag::{self, LagSources};
+use crate::service::{ForwardingPolicy, Leaders};
+
+/// Measures the lag of this broker's groups until `stop`.
+pub(super) async fn measure_lag(
+    broker: Arc<BrokerContext>,
+    series: TransientSeries,
+    stop: CancellationToken,
+) {
+    let sources = LagSources {
+        groups: &broker.groups,
+        clock: &broker.clock,
+        history: &broker.lag_history,
+        find_offsets: |queries| Leaders(&broker).find_offsets(queries, ForwardingPolicy::Cluster),
+    };
+    group_lag::measure(sources, series, stop).await;
+}
+
+/// Samples the size of each log directory until `stop`.
+pub(super) async fn sample_disks(broker: Arc<BrokerContext>, stop: CancellationToken) {
+    broker.diagnostics.sample_disks(stop).await;
+}

@@ -1,0 +1,74 @@
+//! Starts the replica manager and both sides of the replication streams.
+
+use std::sync::Arc;
+
+use replication::streams::{FetcherManager, LeaderService, LocalBroker};
+use replication::{ReplicaFetcher, ReplicaManager, ReplicaManagerConfig};
+use storage::LogManager;
+use storage::hints::HintStore;
+use tracing::warn;
+
+use super::reconciler::Local;
+use super::start::Base;
+use super::{StartError, recovered};
+use crate::control_plane::directory_channel::ControllerDirectoryChannel;
+use crate::control_plane::isr_channel::ControllerIsrChannel;
+
+/// The name of the high-watermark hint store in the first log directory.
+const HINTS: &str = "hints";
+
+/// A broker's replication components. Replicas start to lead or follow when an image assigns their roles.
+pub(super) struct Replicas {
+    pub(super) manager: Arc<ReplicaManager>,
+    pub(super) fetchers: Arc<FetcherManager>,
+    pub(super) leaders: LeaderService,
+}
+
+impl Replicas {
+    pub(super) async fn open(base: &Base, logs: &Arc<LogManager>) -> Result<Self, StartError> {
+        let manager = open_manager(base, logs).await?;
+        recovered::bring_back(logs, &manager);
+        manager.set_directory_channel(Arc::new(ControllerDirectoryChannel::new(
+            base.config.node_id,
+            base.broker_epoch.clone(),
+            base.controller.clone(),
+        )));
+        let local: Arc<dyn LocalBroker> = Arc::new(Local {
+            identity: Arc::clone(&base.identity),
+            broker_epoch: base.broker_epoch.clone(),
+        });
+        let fetchers = Arc::new(FetcherManager::new(Arc::clone(&local), manager.clone()));
+        let followers: Arc<dyn ReplicaFetcher> = fetchers.clone();
+        manager.set_fetcher(&followers);
+        let leaders = LeaderService::new(local, manager.clone(), base.stop.child_token());
+        Ok(Self {
+            manager,
+            fetchers,
+            leaders,
+        })
+    }
+}
+
+async fn open_manager(base: &Base, logs: &Arc<LogManager>) -> Result<Arc<ReplicaManager>, StartError> {
+    let config = &base.config;
+    let path = logs.first_dir().join(HINTS);
+    let hints = tokio::task::spawn_blocking(move || HintStore::open(&path)).await?;
+    let hints = hints
+        .inspect_err(
+            |error| warn!(%error, "no high-watermark hints: consumers wait a little longer after restarts"),
+        )
+        .ok();
+    let isr_channel =
+        ControllerIsrChannel::start(config.node_id, base.broker_epoch.clone(), base.controller.clone());
+    Ok(ReplicaManager::new(
+        ReplicaManagerConfig {
+            broker_id: config.node_id,
+            lag_max: config.replica_lag_time_max,
+            disk_threads: config.disk_threads,
+            node_defaults: config.node_defaults.clone(),
+            hints,
+        },
+        Arc::clone(logs),
+        Arc::new(isr_channel),
+    )?)
+}

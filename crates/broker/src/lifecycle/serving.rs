@@ -1,0 +1,199 @@
+//! Builds the services of a broker's ports once its components have started.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use replication::streams::{LeaderService, replication_server};
+use security::Principal;
+use security::acl::Operation;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+
+use super::client_port::KafkaPort;
+use super::consoles::{Consoles, host_names};
+use super::ports::{BoundPort, BoundPorts};
+use super::readiness::{InitialSync, readiness};
+use super::start::Base;
+use super::{Ports, StartError, public_services};
+use crate::api::admin::AdminService;
+use crate::api::auth;
+use crate::api::auth::{StaleGuard, Verifier};
+use crate::api::records::RecordsService;
+use crate::clients::caller::{Caller, INTERNAL_PORT};
+use crate::config::ConnectionLimits;
+use crate::context::BrokerContext;
+use crate::control_plane::applied_metadata::AppliedMetadataService;
+use crate::control_plane::identity::NodeIdentity;
+use crate::control_plane::node_service::NodeService;
+use crate::control_plane::session::SessionStatus;
+use crate::peers;
+use crate::relay::RelayService;
+use crate::service::Service;
+use server::http;
+use server::http::{MetricNamesPolicy, MetricsPage};
+use server::listener;
+use server::listener::{ConnectionGate, Http2Windows, PeerPolicy, Services, Tls, keep_certificate};
+use server::log_limiter::LogRateLimiter;
+
+/// The state that all ports share.
+pub(super) struct Serving {
+    pub(super) context: Arc<BrokerContext>,
+    pub(super) metrics: MetricsPage,
+    pub(super) status: watch::Receiver<SessionStatus>,
+    /// False until the broker first becomes ready.
+    pub(super) open: watch::Receiver<bool>,
+    pub(super) initial_sync: watch::Receiver<InitialSync>,
+}
+
+impl Serving {
+    /// Serves all ports. The client ports stop before the internal one.
+    pub(super) fn start(
+        &self,
+        ports: BoundPorts,
+        base: &Base,
+        leaders: LeaderService,
+    ) -> Result<Ports, StartError> {
+        let stop_clients = base.stop.child_token();
+        let internal = ports.internal.address;
+        let internal_server = self.serve_internal(ports.internal, ports.audience, base, leaders);
+        let (clients, client_servers) = self.serve_clients(ports.clients, &base.identity, &stop_clients)?;
+        Ok(Ports {
+            clients,
+            internal,
+            stop_clients,
+            client_servers,
+            internal_server,
+        })
+    }
+
+    /// The router for a port's HTTP endpoints and `grpc`.
+    fn web(&self, listener: &str, grpc: Routes) -> Router {
+        let (status, sync) = (self.status.clone(), self.initial_sync.clone());
+        let ready = Arc::new(move || readiness(*status.borrow(), *sync.borrow()));
+        http::router(self.metrics.clone(), ready, grpc)
+            .layer(axum::Extension(host_names(&self.context.config)))
+            .layer(axum::Extension(self.metric_names_policy(listener)))
+    }
+
+    fn metric_names_policy(&self, listener: &str) -> MetricNamesPolicy {
+        let (context, listener) = (Arc::clone(&self.context), Arc::from(listener));
+        MetricNamesPolicy(Arc::new(move |request| {
+            let service = Service::new(Arc::clone(&context), Caller::over_grpc(request, &listener));
+            let principal = request.extensions().get::<Principal>().cloned();
+            let current =
+                StaleGuard::new(&context, None).check(&principal.unwrap_or_else(Principal::anonymous));
+            context.config.metric_names_public
+                || (current.is_ok() && service.view().may_with_cluster(Operation::Describe))
+        }))
+    }
+
+    fn serve_internal(
+        &self,
+        port: BoundPort,
+        audience: PeerPolicy,
+        base: &Base,
+        leaders: LeaderService,
+    ) -> JoinHandle<()> {
+        let identity = || Arc::clone(&base.identity);
+        let metadata = || Arc::clone(&base.metadata);
+        let admin = AdminService::new(Arc::clone(&self.context), INTERNAL_PORT);
+        let node = Routes::new(NodeService::server(
+            identity(),
+            base.locator.clone(),
+            Some(metadata()),
+        ))
+        .add_service(replication_server(leaders))
+        .add_service(peers::admin::server(admin, identity()))
+        .add_service(RelayService::server(identity(), Arc::clone(&self.context)))
+        .add_service(AppliedMetadataService::server(identity(), metadata()));
+        let services = Services {
+            tls: port.tls,
+            audience,
+            web: self.web(INTERNAL_PORT, node),
+            windows: Http2Windows::NODES,
+            kafka: None,
+        };
+        let gate = ConnectionGate::new(ConnectionLimits::default());
+        let stop = base.stop.child_token();
+        tokio::spawn(listener::serve(port.socket, services, gate, stop))
+    }
+
+    /// The credential verifier for a listener, if it uses SASL.
+    fn verifier(&self, listener: &str) -> Result<Option<Arc<Verifier>>, StartError> {
+        let mut listeners = self.context.config.listeners.iter();
+        let sasl = listeners
+            .find(|config| config.name == listener)
+            .and_then(|config| config.sasl.clone());
+        let verifier = sasl.map(|sasl| Verifier::new(sasl, self.context.images.clone()));
+        let verifier = verifier.transpose().map_err(|missing| StartError::Login {
+            listener: listener.to_owned(),
+            why: missing.to_string(),
+        })?;
+        Ok(verifier.map(Arc::new))
+    }
+
+    fn serve_clients(
+        &self,
+        ports: Vec<(String, BoundPort)>,
+        identity: &Arc<NodeIdentity>,
+        stop: &CancellationToken,
+    ) -> ServedClients {
+        let context = &self.context;
+        let consoles = Consoles::new(&context.config, Arc::clone(identity));
+        let records = RecordsService::new(Arc::clone(context), self.open.clone(), stop.clone());
+        let gate = ConnectionGate::new(context.config.connections.clone())
+            .following(context.images.clone(), context.config.node_defaults.clone());
+        let gate = match storage::fs::descriptors::raise_limit() {
+            Some(limit) => gate.sparing_logs(context.config.node_id, limit),
+            None => gate,
+        };
+        let (mut addresses, mut servers) = (Vec::new(), Vec::new());
+        for ((name, port), listener) in ports.into_iter().zip(&context.config.listeners) {
+            debug_assert_eq!(
+                name, listener.name,
+                "ports are bound in the order of the listeners"
+            );
+            let public = public_services::routes(
+                AdminService::new(Arc::clone(context), &name),
+                records.on(&name),
+                self.status.clone(),
+                stop.clone(),
+            )?;
+            let verifier = self.verifier(&name)?;
+            let console = consoles.router(listener, public.clone());
+            let web = self.web(&name, public).merge(console);
+            let web = StaleGuard::new(context, verifier.as_deref()).protect(web);
+            let kafka = KafkaPort {
+                listener: Arc::from(name.as_str()),
+                context: Arc::clone(context),
+                verifier: verifier.clone(),
+                complaints: LogRateLimiter::new(),
+                open: self.open.clone(),
+            };
+            if let Tls::Always(tls) = &port.tls {
+                let name = Arc::from(name.as_str());
+                tokio::spawn(keep_certificate(name, Arc::clone(tls), stop.clone()));
+            }
+            let services = Services {
+                tls: port.tls,
+                audience: PeerPolicy::Clients,
+                web: match verifier {
+                    Some(verifier) => auth::authenticated(web, verifier),
+                    None => web,
+                },
+                windows: Http2Windows::CLIENTS,
+                kafka: Some(Arc::new(kafka)),
+            };
+            let served = listener::serve(port.socket, services, gate.of_listener(&name), stop.clone());
+            servers.push(tokio::spawn(served));
+            addresses.push((name, port.address));
+        }
+        Ok((addresses, servers))
+    }
+}
+
+/// The addresses by listener, and the servers.
+type ServedClients = Result<(Vec<(String, SocketAddr)>, Vec<JoinHandle<()>>), StartError>;

@@ -1,0 +1,398 @@
+//! Broker startup: creates the components in dependency order.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use metrics_exporter_prometheus::PrometheusHandle;
+use protocol::{BrokerEpoch, DirectoryId, IncarnationId};
+use storage::OpenError;
+use storage::format::meta_properties::MetaPropertiesError;
+use storage::fs::descriptors;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use transport::TlsError;
+
+use super::Broker;
+use super::disks::{Disks, known_cluster, note_registration};
+use super::monitors::{measure_lag, sample_disks};
+use super::ports::BoundPorts;
+use super::readiness::{InitialSync, follow_initial_sync};
+use super::reconciler::Reconciler;
+use super::recovered::FailedReplicas;
+use super::replicas::Replicas;
+use super::serving::Serving;
+use super::startup_ports::EarlyPorts;
+use crate::clients::memory;
+use crate::clients::memory::ClientMemory;
+use crate::clients::quotas::ClientQuotas;
+use crate::config::BrokerConfig;
+use crate::context::BrokerContext;
+use crate::control_plane::clock::ClusterClock;
+use crate::control_plane::controller_client::{ControllerClient, ControllerLocator};
+use crate::control_plane::identity::NodeIdentity;
+use crate::control_plane::producer_ids::ProducerIds;
+use crate::control_plane::session;
+use crate::control_plane::session::{
+    ImageStore, Introduction, MetadataStore, SessionHandle, SessionParts, SessionStatus, SessionTimings,
+};
+use crate::coordinators::{
+    GroupCoordinator, GroupCoordinatorParts, TransactionCoordinator, TransactionCoordinatorParts,
+    measure_transactions,
+};
+use crate::metric_names;
+use crate::monitoring::diagnosis::Diagnostics;
+use crate::monitoring::group_lag::LagHistory;
+use crate::monitoring::stats::Figures;
+use crate::monitoring::stray_logs;
+use crate::monitoring::topic_traffic::TopicTraffic;
+use crate::partitions::append::Appender;
+use crate::peers::Peers;
+use crate::peers::shutdown::NodeShutdown;
+use crate::relay::write_markers;
+use crate::service::hanging_monitor;
+use server::http;
+use server::http::{MetricsPage, TransientSeries};
+use server::listener::BindError;
+
+/// Why a broker could not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// A port could not be bound.
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    /// A listener's keys or certificates cannot be used.
+    #[error("listener {listener}: {source}")]
+    Tls {
+        /// The listener's name.
+        listener: String,
+        /// The TLS error.
+        #[source]
+        source: TlsError,
+    },
+    /// A listener has no keys to verify tokens with.
+    #[error("listener {listener}: {why}")]
+    Login {
+        /// The listener's name.
+        listener: String,
+        /// What is missing.
+        why: String,
+    },
+    /// The log directories could not be opened, or are not this broker's.
+    #[error(transparent)]
+    Logs(#[from] OpenError),
+    /// A log directory's identity could not be read.
+    #[error(transparent)]
+    Identity(#[from] MetaPropertiesError),
+    /// A thread could not be spawned, or a socket's address could not be read.
+    #[error("the system refuses: {0}")]
+    System(#[from] std::io::Error),
+    /// The compiled-in service descriptors are inconsistent.
+    #[error("service descriptors: {0}")]
+    Reflection(#[from] tonic_reflection::server::Error),
+    /// Opening the logs ended in a panic.
+    #[error("opening the log directories failed: {0}")]
+    Panicked(#[from] tokio::task::JoinError),
+}
+
+/// The components that the rest of the broker depends on.
+pub(super) struct Base {
+    pub(super) config: Arc<BrokerConfig>,
+    pub(super) identity: Arc<NodeIdentity>,
+    pub(super) locator: ControllerLocator,
+    pub(super) images: ImageStore,
+    pub(super) metadata: Arc<MetadataStore>,
+    pub(super) controller: ControllerClient,
+    pub(super) broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
+    pub(super) clock: ClusterClock,
+    pub(super) started: Instant,
+    /// Stops the tasks that run until after the logs are closed.
+    pub(super) stop: CancellationToken,
+}
+
+impl Broker {
+    /// Starts a broker. Returns once its ports are bound, its logs are open and its session has begun to connect.
+    /// `incarnation` identifies the process, and is shared with any controller in it. `metrics` renders the process's
+    /// recorder.
+    pub async fn start(
+        config: BrokerConfig,
+        incarnation: IncarnationId,
+        metrics: PrometheusHandle,
+    ) -> Result<Self, StartError> {
+        let started = Instant::now();
+        metric_names::describe();
+        let config = Arc::new(config);
+        let ports = BoundPorts::bind(&config).await?;
+        let cluster_id = known_cluster(&config).await?;
+        let identity_with = |directory| {
+            NodeIdentity::new(config.node_id, directory, incarnation, cluster_id.clone())
+                .dialing(config.node_tls.dialer())
+        };
+        let early = EarlyPorts::new(metrics.clone(), identity_with(DirectoryId::ZERO));
+        let ports = ports.serve_early(&early, &config)?;
+
+        let clock = ClusterClock::new();
+        let disks = Disks::open(&config, cluster_id.clone(), clock.clone(), incarnation).await?;
+        let identity = Arc::new(identity_with(disks.first_directory()));
+        let (epoch, broker_epoch) = watch::channel(None);
+        let base = Base::new(config, identity, (broker_epoch, &disks), clock, started);
+        let replicas = Replicas::open(&base, &disks.logs).await?;
+        let session = base.join_cluster(&disks, &replicas, &ports, epoch);
+        let shutdown_requested = CancellationToken::new();
+        let context = base.coordinate(&disks, &replicas, &ports, &shutdown_requested);
+
+        // The real servers take over the ports from here.
+        drop(early);
+        let open = watch::Sender::new(false);
+        let serving = Serving {
+            metrics: base.measure(&context, metrics),
+            status: session.status(),
+            open: open.subscribe(),
+            initial_sync: base.watch_initial_sync(&context, open.subscribe()),
+            context: Arc::clone(&context),
+        };
+        base.keep_up(&disks);
+        tokio::spawn(follow_status(
+            open,
+            session.status(),
+            Arc::clone(&context),
+            base.stop.child_token(),
+        ));
+        let ports = serving.start(ports, &base, replicas.leaders)?;
+        // A weak reference avoids a cycle, because the replicas own the logs.
+        let bounds = Arc::downgrade(&replicas.manager);
+        disks
+            .logs
+            .background(move |tp| bounds.upgrade()?.cleanup_bounds(tp))?;
+        Ok(Self {
+            context,
+            session,
+            logs: disks.logs,
+            replicas: replicas.manager,
+            fetchers: replicas.fetchers,
+            ports,
+            shutdown_requested,
+            stop: base.stop.drop_guard(),
+        })
+    }
+}
+
+impl Base {
+    fn new(
+        config: Arc<BrokerConfig>,
+        identity: Arc<NodeIdentity>,
+        (broker_epoch, disks): (watch::Receiver<Option<BrokerEpoch>>, &Disks),
+        clock: ClusterClock,
+        started: Instant,
+    ) -> Self {
+        let voters = Arc::clone(disks.memory.voters());
+        let locator =
+            ControllerLocator::with_notes(Arc::clone(&identity), config.controllers.clone(), voters);
+        let images = ImageStore::new();
+        Self {
+            controller: ControllerClient::new(locator.clone(), images.clone()),
+            config,
+            identity,
+            locator,
+            images,
+            metadata: Arc::clone(disks.memory.metadata()),
+            broker_epoch,
+            clock,
+            started,
+            stop: CancellationToken::new(),
+        }
+    }
+
+    /// Starts the session with the active controller. `epoch` receives the broker epoch of each registration.
+    fn join_cluster(
+        &self,
+        disks: &Disks,
+        replicas: &Replicas,
+        ports: &BoundPorts,
+        epoch: watch::Sender<Option<BrokerEpoch>>,
+    ) -> SessionHandle {
+        let reconciler = Reconciler {
+            identity: Arc::clone(&self.identity),
+            logs: Arc::clone(&disks.logs),
+            replicas: Arc::clone(&replicas.manager),
+            clock: self.clock.clone(),
+            failed_once: FailedReplicas::default(),
+            directories_named: AtomicBool::new(false),
+            memory: Arc::clone(&disks.memory),
+        };
+        let parts = SessionParts {
+            identity: Arc::clone(&self.identity),
+            introduction: self.introduction(disks, ports),
+            timings: SessionTimings {
+                heartbeat: self.config.heartbeat_interval,
+                timeout: self.config.session_timeout,
+            },
+            locator: self.locator.clone(),
+            images: self.images.clone(),
+            consumer: Arc::new(reconciler),
+            broker_epoch: epoch,
+            store: Arc::clone(&self.metadata),
+        };
+        session::start(parts, self.stop.child_token())
+    }
+
+    /// The details that the broker sends when it registers.
+    fn introduction(&self, disks: &Disks, ports: &BoundPorts) -> Introduction {
+        let (config, report) = (&self.config, &disks.report);
+        let log_dirs = disks.logs.online_directories();
+        Introduction {
+            listeners: ports.advertised(&config.advertised),
+            internal_address: ports.internal_address(&config.internal_advertised),
+            rack: config.rack.clone(),
+            log_dir_epochs: disks.memory.epochs_of(&log_dirs),
+            log_dir_runs: disks.memory.runs_of(&log_dirs),
+            log_dirs,
+            unusable_log_dirs: disks.logs.unusable_directories(),
+            max_replicas: descriptors::raise_limit()
+                .map(|limit| u32::try_from(descriptors::room_for_replicas(limit)).unwrap_or(u32::MAX)),
+            may_have_lost_data: !report.clean && !report.same_boot,
+            static_flush_messages: config
+                .node_defaults
+                .value("log.flush.interval.messages")
+                .and_then(|value| value.trim().parse().ok()),
+            damaged: report.damaged.clone(),
+        }
+    }
+
+    /// Starts the coordinators and assembles the context that request handlers use.
+    fn coordinate(
+        &self,
+        disks: &Disks,
+        replicas: &Replicas,
+        ports: &BoundPorts,
+        shutdown_requested: &CancellationToken,
+    ) -> Arc<BrokerContext> {
+        let groups = GroupCoordinatorParts {
+            images: self.images.clone(),
+            replicas: Arc::clone(&replicas.manager),
+            controller: self.controller.clone(),
+            settings: self.config.groups.clone(),
+            clock: self.clock.clone(),
+            started: self.started,
+        };
+        let transactions = TransactionCoordinatorParts {
+            images: self.images.clone(),
+            replicas: Arc::clone(&replicas.manager),
+            controller: self.controller.clone(),
+            settings: self.config.transactions.clone(),
+            clock: self.clock.clone(),
+            started: self.started,
+        };
+        let (transactions, marker_orders) =
+            TransactionCoordinator::start(transactions, self.stop.child_token());
+        let (me, peers) = (
+            self.config.node_id,
+            Peers::new(Arc::clone(&self.identity), self.images.clone()),
+        );
+        let context = Arc::new(BrokerContext {
+            shutdown: NodeShutdown::new(me, peers.clone(), shutdown_requested.clone()),
+            groups: GroupCoordinator::start(groups, self.stop.child_token()),
+            transactions,
+            peers,
+            producer_ids: ProducerIds::start(me, self.broker_epoch.clone(), self.controller.clone()),
+            config: Arc::clone(&self.config),
+            quotas: ClientQuotas::new(self.images.clone()),
+            memory: ClientMemory::new(self.config.client_memory_bytes.unwrap_or_else(memory::usual)),
+            figures: Figures::default(),
+            diagnostics: Diagnostics::new(
+                Arc::clone(&self.config),
+                self.images.clone(),
+                Arc::clone(&replicas.manager),
+                Arc::clone(&self.identity),
+                self.locator.clone(),
+                ports.client_tls(),
+            ),
+            lag_history: LagHistory::default(),
+            images: self.images.clone(),
+            logs: Arc::clone(&disks.logs),
+            replicas: Arc::clone(&replicas.manager),
+            lost_leaders: replicas.fetchers.lost_leaders(),
+            appender: Appender::new(
+                Arc::clone(&self.config),
+                Arc::clone(&replicas.manager),
+                self.clock.clone(),
+            ),
+            controller: self.controller.clone(),
+            broker_epoch: self.broker_epoch.clone(),
+            clock: self.clock.clone(),
+            started: self.started,
+        });
+        let markers = write_markers(Arc::clone(&context), marker_orders, self.stop.child_token());
+        tokio::spawn(markers);
+        context
+    }
+
+    /// Starts the collection of sampled metrics, and returns the page that shows all metrics.
+    fn measure(&self, context: &Arc<BrokerContext>, metrics: PrometheusHandle) -> MetricsPage {
+        let (lags, lying_aside) = (TransientSeries::default(), TransientSeries::default());
+        let (broker, stop) = (|| Arc::clone(context), || self.stop.child_token());
+        tokio::spawn(http::keep_up(metrics.clone(), stop()));
+        tokio::spawn(context.memory.clone().measure(stop()));
+        let (transactions, clock) = (context.transactions.clone(), context.clock.clone());
+        tokio::spawn(measure_transactions(transactions, clock, stop()));
+        tokio::spawn(hanging_monitor::watch(broker(), stop()));
+        tokio::spawn(measure_lag(broker(), lags.clone(), stop()));
+        tokio::spawn(sample_disks(broker(), stop()));
+        let logs = Arc::clone(&context.logs);
+        tokio::spawn(stray_logs::show(logs, lying_aside.clone(), stop()));
+        let traffic = TopicTraffic::new(Arc::clone(&context.replicas));
+        MetricsPage::from(metrics)
+            .with(lags)
+            .with(lying_aside)
+            .with(traffic)
+    }
+
+    /// Starts tracking the replicas' initial sync, and subscribes to its progress.
+    fn watch_initial_sync(
+        &self,
+        context: &Arc<BrokerContext>,
+        open: watch::Receiver<bool>,
+    ) -> watch::Receiver<InitialSync> {
+        let (sync, watched) = watch::channel(InitialSync::NotBegun);
+        let following = follow_initial_sync(Arc::clone(context), open, sync);
+        tokio::spawn(self.stop.child_token().run_until_cancelled_owned(following));
+        watched
+    }
+
+    /// Starts the tasks that update the cluster state stored in the log directories.
+    fn keep_up(&self, disks: &Disks) {
+        let registered = self.broker_epoch.clone();
+        let noted = note_registration(Arc::clone(&disks.logs), registered, self.stop.child_token());
+        tokio::spawn(noted);
+        let memory = Arc::clone(&disks.memory);
+        tokio::spawn(memory.keep_up(self.stop.child_token()));
+    }
+}
+
+/// Opens the client port when the broker first becomes ready, and updates the broker's status gauges.
+async fn follow_status(
+    open: watch::Sender<bool>,
+    mut status: watch::Receiver<SessionStatus>,
+    context: Arc<BrokerContext>,
+    stop: CancellationToken,
+) {
+    let mut images = context.images.subscribe();
+    loop {
+        let ready = status.borrow_and_update().is_ready();
+        metrics::gauge!(metric_names::BROKER_READY).set(f64::from(u8::from(ready)));
+        let offset = images.borrow_and_update().offset;
+        metrics::gauge!(metric_names::METADATA_APPLIED_OFFSET)
+            .set(offset.map_or(-1.0, |offset| offset.get() as f64));
+        if ready && !open.send_replace(true) {
+            tracing::info!(
+                after_ms = context.started.elapsed().as_millis() as u64,
+                "broker is ready"
+            );
+        }
+        tokio::select! {
+            () = stop.cancelled() => return,
+            changed = status.changed() => if changed.is_err() { return },
+            changed = images.changed() => if changed.is_err() { return },
+        }
+    }
+}

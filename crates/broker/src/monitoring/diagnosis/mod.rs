@@ -1,0 +1,159 @@
+//! Collects the answer to `Admin.DiagnoseBroker`: facts about this broker and its connections to the other nodes.
+
+mod growth;
+mod peers;
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use protocol::grpc::v1::{DiagnoseBrokerResponse, DiskDiagnosis, ListenerDiagnosis};
+use replication::{LogDirectory, ReplicaManager};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+use transport::{Certificate, ServerTls};
+
+use crate::config::BrokerConfig;
+use crate::config::advertised_host::falls_back_to_localhost;
+use crate::control_plane::clock::wall_ms;
+use crate::control_plane::controller_client::ControllerLocator;
+use crate::control_plane::identity::NodeIdentity;
+use crate::control_plane::session::ImageStore;
+use crate::monitoring::stats::Shared;
+use growth::Growth;
+
+/// Collects this broker's diagnosis for `ottla doctor`.
+#[derive(Debug)]
+pub(crate) struct Diagnostics {
+    config: Arc<BrokerConfig>,
+    images: ImageStore,
+    replicas: Arc<ReplicaManager>,
+    identity: Arc<NodeIdentity>,
+    locator: ControllerLocator,
+    /// By the names of their listeners.
+    client_tls: HashMap<String, Arc<ServerTls>>,
+    /// By log directory.
+    growth: Mutex<HashMap<PathBuf, Growth>>,
+    /// Many callers must not mean many connections to every node.
+    last: Shared<Result<DiagnoseBrokerResponse, Status>>,
+}
+
+impl Diagnostics {
+    pub(crate) fn new(
+        config: Arc<BrokerConfig>,
+        images: ImageStore,
+        replicas: Arc<ReplicaManager>,
+        identity: Arc<NodeIdentity>,
+        locator: ControllerLocator,
+        client_tls: HashMap<String, Arc<ServerTls>>,
+    ) -> Self {
+        Self {
+            config,
+            images,
+            replicas,
+            identity,
+            locator,
+            client_tls,
+            growth: Mutex::default(),
+            last: Shared::default(),
+        }
+    }
+
+    fn listeners(&self, config: &BrokerConfig) -> Vec<ListenerDiagnosis> {
+        let listeners = config.advertised.iter().map(|endpoint| {
+            let tls = self.client_tls.get(&endpoint.listener);
+            ListenerDiagnosis {
+                name: endpoint.listener.clone(),
+                falls_back_to_localhost: falls_back_to_localhost(endpoint, &config.listeners_without_host),
+                certificate_seconds_left: tls.map(|tls| seconds_left(&tls.certificate())),
+            }
+        });
+        listeners.collect()
+    }
+
+    /// `None`: the directory is offline.
+    fn disk(&self, directory: &LogDirectory) -> Option<DiskDiagnosis> {
+        let mut topics = BTreeMap::<&str, u64>::new();
+        for log in directory.logs.iter().filter(|log| log.size_bytes > 0) {
+            *topics.entry(log.topic.as_str()).or_default() += log.size_bytes;
+        }
+        // Operators cannot shrink or delete an internal topic, so one is named only if the disk holds nothing else.
+        let is_user_topic =
+            |topic| !matches!(topic, protocol::CONSUMER_OFFSETS | protocol::TRANSACTION_STATE);
+        let largest = topics
+            .into_iter()
+            .max_by_key(|&(topic, bytes)| (is_user_topic(topic), bytes));
+        Some(DiskDiagnosis {
+            path: directory.path.display().to_string(),
+            usable_bytes: directory.space.as_ref().ok()?.usable_bytes,
+            growth_bytes_per_second: self
+                .growth
+                .lock()
+                .get(&directory.path)
+                .and_then(Growth::bytes_per_second),
+            largest_topic: largest.map(|(topic, _)| topic.to_owned()),
+        })
+    }
+
+    /// The broker's diagnosis, at most a second old.
+    pub(crate) async fn diagnose(&self) -> Result<DiagnoseBrokerResponse, Status> {
+        (*self.last.get(self.collect()).await).clone()
+    }
+
+    async fn collect(&self) -> Result<DiagnoseBrokerResponse, Status> {
+        let config = &self.config;
+        let (image, voters) = (self.images.current(), self.locator.quorum());
+        let others = image.brokers.values().filter(|other| other.id != config.node_id);
+        let identity = &self.identity;
+        let (process, directories, brokers, controllers) = tokio::join!(
+            transport::own_process(),
+            self.replicas.log_directories(),
+            join_all(others.map(|other| peers::check(identity, other.id, &other.internal_address))),
+            join_all(
+                voters
+                    .iter()
+                    .map(|voter| peers::check(identity, voter.id, &voter.address))
+            ),
+        );
+        let directories = directories.map_err(|error| {
+            Status::unavailable(format!("the broker cannot inspect its log directories: {error}"))
+        })?;
+        let node_tls = config.node_tls.server();
+        Ok(DiagnoseBrokerResponse {
+            process: Some(process),
+            listeners: self.listeners(config),
+            disks: directories
+                .iter()
+                .filter_map(|directory| self.disk(directory))
+                .collect(),
+            brokers,
+            controllers,
+            internal_port_bypasses_acls: config.authorizer.is_some() && !config.node_tls.is_required(),
+            node_certificate_seconds_left: node_tls.map(|tls| seconds_left(&tls.certificate())),
+        })
+    }
+
+    /// Notes the size of each log directory until `stop`, as often as retention runs: in between, every log only grows.
+    pub(crate) async fn sample_disks(&self, stop: CancellationToken) {
+        let interval = self.config.retention_check;
+        while stop.run_until_cancelled(sleep(interval)).await.is_some() {
+            // Where the read threads are too busy, the next sample will do.
+            let directories = self.replicas.log_directories().await.unwrap_or_default();
+            let mut growth = self.growth.lock();
+            for directory in directories {
+                let bytes = directory.logs.iter().map(|log| log.size_bytes).sum();
+                growth
+                    .entry(directory.path)
+                    .or_default()
+                    .note(Instant::now(), bytes);
+            }
+        }
+    }
+}
+
+fn seconds_left(certificate: &Certificate) -> i64 {
+    certificate.not_after - wall_ms() / 1000
+}

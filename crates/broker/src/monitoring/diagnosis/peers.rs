@@ -1,0 +1,80 @@
+//! Tries the internal port of another node, and reads its clock.
+
+use std::time::Duration;
+
+use protocol::BrokerId;
+use protocol::grpc::v1::node_client::NodeClient;
+use protocol::grpc::v1::{PeerDiagnosis, PeerFailure, PeerStep, ProbeRequest};
+use tokio::time::{Instant, timeout_at};
+use tonic::Code;
+use transport::{ConnectFailure, Dialer};
+
+use super::seconds_left;
+use crate::control_plane::clock::wall_ms;
+use crate::control_plane::identity::NodeIdentity;
+
+/// Less than a broker waits that has passed the call on.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Makes new connections: those that are open outlive an expired certificate, a deleted name and a new firewall rule.
+pub(super) async fn check(identity: &NodeIdentity, id: BrokerId, address: &str) -> PeerDiagnosis {
+    let found = ask(identity, id, address)
+        .await
+        .unwrap_or_else(|failure| PeerDiagnosis {
+            failure: Some(PeerFailure {
+                step: step_of(&failure).into(),
+                reason: failure.to_string(),
+            }),
+            ..PeerDiagnosis::default()
+        });
+    PeerDiagnosis {
+        node_id: id.get(),
+        address: address.to_owned(),
+        ..found
+    }
+}
+
+async fn ask(identity: &NodeIdentity, id: BrokerId, address: &str) -> Result<PeerDiagnosis, ConnectFailure> {
+    let deadline = Instant::now() + TIMEOUT;
+    let certificate = identity.dialer().check(address, deadline).await?;
+    let reached = PeerDiagnosis {
+        certificate_seconds_left: certificate.as_ref().map(seconds_left),
+        ..PeerDiagnosis::default()
+    };
+    let endpoint = Dialer::endpoint(address).map_err(|error| ConnectFailure::Other(error.to_string()))?;
+    let mut node = NodeClient::new(identity.dialer().connect_lazy(&endpoint));
+    let request = || ProbeRequest {
+        hello: Some(identity.hello(Some(id))),
+    };
+    let calls = async {
+        // Every release has this call, and no client port: it shows that the right node answers at the right port.
+        node.probe(request()).await?;
+        let (sent_ms, sent) = (wall_ms(), Instant::now());
+        let process = match node.describe_process(request()).await {
+            Err(status) if status.code() == Code::Unimplemented => return Ok(reached),
+            answer => answer?.into_inner(),
+        };
+        let half_trip_ms = sent.elapsed().as_millis() as i64 / 2;
+        Ok(PeerDiagnosis {
+            clock_ahead_ms: process.clock_ms.saturating_sub(sent_ms + half_trip_ms),
+            clock_error_ms: half_trip_ms,
+            process: Some(process),
+            ..reached
+        })
+    };
+    let answer = timeout_at(deadline, calls)
+        .await
+        .map_err(|_| ConnectFailure::TimedOut)?;
+    answer.map_err(|status: tonic::Status| match status.code() {
+        Code::Unimplemented => ConnectFailure::Other("that is not an internal port".to_owned()),
+        _ => ConnectFailure::Other(status.message().to_owned()),
+    })
+}
+
+fn step_of(failure: &ConnectFailure) -> PeerStep {
+    match failure {
+        ConnectFailure::Unresolved => PeerStep::Dns,
+        ConnectFailure::Tls(_) | ConnectFailure::RequiresTls | ConnectFailure::LacksTls => PeerStep::Tls,
+        _ => PeerStep::Connect,
+    }
+}

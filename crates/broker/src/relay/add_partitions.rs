@@ -1,0 +1,184 @@
+//! Checks that a partition belongs to a transaction before its leader, or a group coordinator, accepts the
+//! transaction's first batch.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use coordinator::transaction::{
+    AddPartitions, Partitions, Producer, TransactionReply, TransactionRequest, TransactionalId,
+    VerifyPartitions,
+};
+use protocol::batch::TransactionVersion;
+use protocol::{ErrorCode, TopicId};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::context::BrokerContext;
+use crate::coordinators::known_partitions::knows_partitions;
+use crate::coordinators::transactions::coordinator_of;
+
+/// The timeout for the coordinator's response, slightly longer than its commit timeout.
+const PATIENCE: Duration = Duration::from_secs(6);
+/// How long a coordinator waits for its metadata to show the partitions before the producer has to retry.
+const METADATA_WAIT: Duration = Duration::from_millis(500);
+
+/// A request to verify or add the partitions that a producer writes to for the first time in a transaction.
+#[derive(Clone, Debug)]
+pub(crate) struct JoinTransaction {
+    pub(crate) transactional_id: TransactionalId,
+    pub(crate) producer: Producer,
+    /// A group stands for its partition of `__consumer_offsets`.
+    pub(crate) partitions: Partitions,
+    /// The ids of their topics on the asking broker. Empty if that broker's release does not send them.
+    pub(crate) topic_ids: BTreeSet<TopicId>,
+    /// The transaction protocol. Under V1 the producer has already added the partitions; under V2 this request adds
+    /// them.
+    pub(crate) version: TransactionVersion,
+}
+
+/// Asks the transaction's coordinator, local or remote, and returns the partitions that do not belong to the
+/// transaction. Their batches get TRANSACTION_ABORTABLE. An error is meant for the producer and applies to all
+/// partitions.
+///
+/// Call this only after taking the guards of all partitions, or a transaction that ends meanwhile goes unnoticed. The
+/// call is idempotent.
+pub(crate) async fn join(broker: &BrokerContext, asked: JoinTransaction) -> Result<Partitions, ErrorCode> {
+    let backoff = &broker.config.transactions.join_backoff;
+    let give_up = Instant::now() + backoff.most;
+    loop {
+        let answer = match timeout(PATIENCE, ask(broker, &asked)).await {
+            Ok(answer) => answer,
+            Err(_) => Err(ErrorCode::RequestTimedOut),
+        };
+        match answer {
+            Err(error) if passes(error, asked.version) && Instant::now() + backoff.pause <= give_up => {
+                sleep(backoff.pause).await;
+            }
+            answer => return answer.map_err(|error| for_producer(error, asked.version)),
+        }
+    }
+}
+
+/// Makes one attempt at the transaction's current coordinator.
+async fn ask(broker: &BrokerContext, asked: &JoinTransaction) -> Result<Partitions, ErrorCode> {
+    let image = broker.images.current();
+    let coordinator =
+        coordinator_of(&image, asked.transactional_id.as_str()).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    if coordinator == broker.config.node_id {
+        return join_here(broker, asked.clone()).await;
+    }
+    broker.peers.join_transaction(coordinator, asked).await
+}
+
+/// Handles the request as the transaction's coordinator. Errors are not yet mapped for the producer.
+pub(crate) async fn join_here(
+    broker: &BrokerContext,
+    asked: JoinTransaction,
+) -> Result<Partitions, ErrorCode> {
+    let JoinTransaction {
+        transactional_id,
+        producer,
+        partitions,
+        topic_ids,
+        version,
+    } = asked;
+    let mut images = broker.images.subscribe();
+    let known = images.wait_for(|image| knows_partitions(image, &partitions, &topic_ids));
+    if !matches!(timeout(METADATA_WAIT, known).await, Ok(Ok(_))) {
+        return Err(ErrorCode::UnknownTopicOrPartition);
+    }
+    let id = transactional_id.clone();
+    let request = match version {
+        TransactionVersion::V1 => TransactionRequest::Verify(VerifyPartitions {
+            transactional_id,
+            producer,
+            partitions,
+        }),
+        TransactionVersion::V2 => TransactionRequest::Add(AddPartitions {
+            transactional_id,
+            producer,
+            partitions,
+            version,
+        }),
+    };
+    match broker.transactions.ask(id.as_str(), request).await? {
+        TransactionReply::Missing(missing) => Ok(missing),
+        TransactionReply::Done => Ok(Partitions::default()),
+        other => {
+            tracing::error!(?other, "the transaction coordinator answered another request");
+            Err(ErrorCode::UnknownServerError)
+        }
+    }
+}
+
+/// Whether the error is transient. Under V2 a producer begins its next transaction while the last markers are still in
+/// flight, and a dead coordinator is soon replaced.
+fn passes(error: ErrorCode, version: TransactionVersion) -> bool {
+    match error {
+        ErrorCode::ConcurrentTransactions => version == TransactionVersion::V2,
+        error => is_elsewhere(error),
+    }
+}
+
+fn is_elsewhere(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::NotCoordinator
+            | ErrorCode::CoordinatorNotAvailable
+            | ErrorCode::CoordinatorLoadInProgress
+            | ErrorCode::NetworkException
+    )
+}
+
+/// Maps a coordinator's error to one for a Produce response. The producer then retries the batch, as it does for a
+/// temporarily unavailable partition.
+fn for_producer(error: ErrorCode, version: TransactionVersion) -> ErrorCode {
+    match (error, version) {
+        (ErrorCode::ConcurrentTransactions, TransactionVersion::V1) | (ErrorCode::RequestTimedOut, _) => {
+            ErrorCode::NotEnoughReplicas
+        }
+        (error, _) if is_elsewhere(error) => ErrorCode::NotEnoughReplicas,
+        // The metadata of the leader or of the coordinator lags. The producer must not conclude that the topic is gone.
+        (ErrorCode::UnknownTopicOrPartition, _) => ErrorCode::NotEnoughReplicas,
+        // Producers expect `ProducerFenced` only from coordinators.
+        (ErrorCode::ProducerFenced, _) => ErrorCode::InvalidProducerEpoch,
+        (error, _) => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn producers_get_codes_that_they_know_from_leaders() {
+        use TransactionVersion::{V1, V2};
+        for (version, error, told) in [
+            (
+                V1,
+                ErrorCode::ConcurrentTransactions,
+                ErrorCode::NotEnoughReplicas,
+            ),
+            (
+                V2,
+                ErrorCode::ConcurrentTransactions,
+                ErrorCode::ConcurrentTransactions,
+            ),
+            (V1, ErrorCode::NotCoordinator, ErrorCode::NotEnoughReplicas),
+            (V2, ErrorCode::NetworkException, ErrorCode::NotEnoughReplicas),
+            (V2, ErrorCode::RequestTimedOut, ErrorCode::NotEnoughReplicas),
+            (
+                V2,
+                ErrorCode::UnknownTopicOrPartition,
+                ErrorCode::NotEnoughReplicas,
+            ),
+            (V2, ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch),
+            (
+                V1,
+                ErrorCode::InvalidProducerIdMapping,
+                ErrorCode::InvalidProducerIdMapping,
+            ),
+        ] {
+            assert_eq!(for_producer(error, version), told, "{error:?}");
+        }
+    }
+}

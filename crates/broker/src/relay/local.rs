@@ -1,0 +1,76 @@
+//! Operations that this broker performs as the leader, for its own clients or on behalf of another broker.
+
+use bytes::Bytes;
+use protocol::{ErrorCode, TopicPartition};
+use replication::{Acks, FetchedRecords};
+use storage::{Records, Transfer};
+use tokio::time::Instant;
+
+use super::{Appended, PartitionRead};
+use crate::{
+    context::BrokerContext,
+    partitions::{
+        append::{AppendError, AppendOptions},
+        read::{self, Limits, ReadFrom, Wanted},
+    },
+};
+
+/// Appends one batch and waits as `acks` requires. With acks=0, it waits until the batch is in the local log.
+pub(super) async fn append(
+    broker: &BrokerContext,
+    tp: TopicPartition,
+    batch: Bytes,
+    acks: Acks,
+    deadline: Instant,
+) -> Result<Appended, AppendError> {
+    let image = broker.images.current();
+    let topic = image.topics.get(&tp.topic_id).ok_or_else(|| {
+        AppendError::new(
+            ErrorCode::UnknownTopicId,
+            format!("broker {} does not know the topic", broker.config.node_id),
+        )
+    })?;
+    let producing = AppendOptions {
+        acks,
+        zstd: true,
+        internal_topics: false,
+        transactional: false,
+    };
+    let mut ticket = broker
+        .appender
+        .begin(&image, topic, tp.partition, Some(batch), producing)
+        .await?;
+    let result = match acks {
+        Acks::None => ticket.appended().await?,
+        Acks::Leader | Acks::All => ticket.committed(deadline).await?,
+    };
+    Ok(Appended {
+        base_offset: result.base_offset,
+        log_append_time: result.log_append_time,
+    })
+}
+
+pub(super) async fn read(
+    broker: &BrokerContext,
+    reads: &[PartitionRead],
+    limits: Limits,
+) -> Vec<Result<FetchedRecords, ErrorCode>> {
+    let wanted: Vec<Wanted> = reads
+        .iter()
+        .map(|read| Wanted {
+            replicas: ReadFrom::Leader,
+            transfer: Transfer::Copy,
+            replica: broker.replicas.partition(read.tp),
+            from: read.from,
+            max_bytes: limits.max_bytes,
+            current_leader_epoch: None,
+            last_fetched_epoch: read.last_epoch,
+        })
+        .collect();
+    let copied = |records| match records {
+        Records::Memory(bytes) => bytes,
+        Records::File(_) => unreachable!("copies were asked for"),
+    };
+    let found = read::read(&wanted, limits, &broker.memory).await;
+    found.into_iter().map(|found| Ok(found?.map(copied))).collect()
+}

@@ -1,0 +1,13 @@
+//! Transaction markers, which commit or abort a transaction in each of its partitions.
+//!
+//! A coordinator shard decides the outcome and issues a [`MarkerCommand`](coordinator::transaction::MarkerCommand).
+//! [`write_markers`] executes the commands of all shards on this broker, and the partition leaders append the markers.
+
+mod local;
+mod pending;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+pub(crate) use local::end_all_here;
+pub(crate) use writer::write_markers;

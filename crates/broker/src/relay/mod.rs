@@ -1,0 +1,186 @@
+//! Runs requests at partition leaders and coordinators, on this broker or on another one.
+//!
+//! [`Relay`] executes a client's request at the partition leader or group coordinator. Among Kafka requests only
+//! OffsetFetch is relayed; for gRPC, all produce, fetch and commit calls are. The request runs locally or on another
+//! broker (`proto/ottla/v1/relay.proto`). That broker serves or rejects it but never forwards it, so calls cannot loop.
+//!
+//! Only group requests are retried here. For appends and reads, the caller decides whether a retry is safe.
+
+mod add_partitions;
+mod local;
+mod markers;
+mod service;
+mod transactions;
+mod wire;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::grpc::v1::{RelayAppendRequest, RelayReadRequest};
+use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use replication::{Acks, FetchedRecords};
+use tokio::time::{Instant, timeout_at};
+use tonic::{Code, Status};
+
+use crate::{
+    context::BrokerContext,
+    partitions::{append::AppendError, read::Limits},
+};
+
+pub(crate) use add_partitions::{JoinTransaction, join, join_here};
+pub(crate) use markers::{end_all_here, write_markers};
+pub(crate) use service::RelayService;
+pub(crate) use wire::{acks, code_of, isolation, kafka_error};
+
+/// Added to the other broker's timeout, so that its own timeout error arrives before the local deadline.
+const MARGIN: Duration = Duration::from_millis(500);
+/// The time allowed for a read's response, in addition to its long-poll wait.
+const READ_PATIENCE: Duration = Duration::from_secs(10);
+
+/// Routes requests to leaders and coordinators. Clones share the connections.
+#[derive(Clone, Debug)]
+pub(crate) struct Relay {
+    broker: Arc<BrokerContext>,
+}
+
+/// A batch that was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Appended {
+    pub(crate) base_offset: Offset,
+    /// The leader's timestamp in milliseconds since the Unix epoch, if the topic uses `LogAppendTime`.
+    pub(crate) log_append_time: Option<i64>,
+}
+
+/// One partition to read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PartitionRead {
+    pub(crate) tp: TopicPartition,
+    pub(crate) from: Offset,
+    /// The epoch of the reader's last record, with which the leader detects divergence.
+    pub(crate) last_epoch: Option<LeaderEpoch>,
+}
+
+impl Relay {
+    pub(crate) fn new(broker: Arc<BrokerContext>) -> Self {
+        Self { broker }
+    }
+
+    /// Appends one batch on `leader`, waiting until `deadline`. After NETWORK_EXCEPTION or REQUEST_TIMED_OUT, the batch
+    /// may have been written.
+    pub(crate) async fn append(
+        &self,
+        leader: BrokerId,
+        tp: TopicPartition,
+        batch: Bytes,
+        acks: Acks,
+        deadline: Instant,
+    ) -> Result<Appended, AppendError> {
+        if leader == self.broker.config.node_id {
+            return local::append(&self.broker, tp, batch, acks, deadline).await;
+        }
+        let mut peer = self
+            .broker
+            .peers
+            .client(leader)
+            .map_err(|why| unreached(leader, &why))?;
+        let left = deadline.saturating_duration_since(Instant::now());
+        let request = RelayAppendRequest {
+            hello: Some(self.broker.peers.hello(leader)),
+            topic_id: Bytes::copy_from_slice(tp.topic_id.0.as_bytes()),
+            partition: tp.partition.get(),
+            batch,
+            acks: wire::acks_to_wire(acks).into(),
+            timeout_ms: left.as_millis() as u32,
+        };
+        match timeout_at(deadline + MARGIN, peer.append(request)).await {
+            Ok(Ok(reply)) => wire::appended(reply.into_inner()),
+            Ok(Err(status)) => Err(unreached(leader, &status)),
+            Err(_) => Err(AppendError::new(
+                ErrorCode::RequestTimedOut,
+                format!("broker {leader} did not answer in time"),
+            )),
+        }
+    }
+
+    /// Reads from `leader`. Returns one result per read, in order.
+    pub(crate) async fn read(
+        &self,
+        leader: BrokerId,
+        reads: &[PartitionRead],
+        limits: Limits,
+    ) -> Vec<Result<FetchedRecords, ErrorCode>> {
+        if leader == self.broker.config.node_id {
+            return local::read(&self.broker, reads, limits).await;
+        }
+        let failed = |error: ErrorCode| vec![Err(error); reads.len()];
+        let Ok(mut peer) = self.broker.peers.client(leader) else {
+            return failed(ErrorCode::NetworkException);
+        };
+        let now = Instant::now();
+        let wait = limits
+            .wait_until
+            .map_or(Duration::ZERO, |until| until.saturating_duration_since(now));
+        let request = RelayReadRequest {
+            hello: Some(self.broker.peers.hello(leader)),
+            partitions: reads.iter().map(wire::read_to_wire).collect(),
+            isolation: wire::isolation_to_wire(limits.isolation).into(),
+            max_bytes: limits.max_bytes as u32,
+            wait_ms: wait.as_millis() as u32,
+        };
+        let reply = match timeout_at(now + wait + READ_PATIENCE, peer.read(request)).await {
+            Ok(Ok(reply)) => reply.into_inner().partitions,
+            Ok(Err(status)) => {
+                tracing::debug!(%leader, %status, "read at another broker failed");
+                return failed(ErrorCode::NetworkException);
+            }
+            Err(_) => return failed(ErrorCode::RequestTimedOut),
+        };
+        if reply.len() != reads.len() {
+            tracing::warn!(%leader, "another broker's response does not match the requested partitions");
+            return failed(ErrorCode::UnknownServerError);
+        }
+        reply.into_iter().map(wire::records).collect()
+    }
+}
+
+fn unreached(broker: BrokerId, status: &Status) -> AppendError {
+    AppendError::new(
+        ErrorCode::NetworkException,
+        format!("broker {broker}: {}", status.message()),
+    )
+}
+
+/// Whether a retry would fail in the same way, because the call is unimplemented, invalid, or has an oversized request
+/// or response.
+pub(crate) fn lasts(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::OutOfRange | Code::ResourceExhausted | Code::Unimplemented | Code::InvalidArgument
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_that_would_fail_again_are_not_repeated() {
+        for code in [
+            Code::OutOfRange,
+            Code::ResourceExhausted,
+            Code::Unimplemented,
+            Code::InvalidArgument,
+        ] {
+            assert!(lasts(&Status::new(code, "")), "{code}");
+        }
+        for code in [
+            Code::Unavailable,
+            Code::Cancelled,
+            Code::Unknown,
+            Code::DeadlineExceeded,
+        ] {
+            assert!(!lasts(&Status::new(code, "")), "{code}");
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The server side of the relay: handles other brokers' requests to this broker as leader or coordinator.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::BoxStream;
+use protocol::grpc::v1::relay_server::{Relay, RelayServer};
+use protocol::grpc::v1::{
+    InternalHello, RelayAppendReply, RelayAppendRequest, RelayCommitReply, RelayCommitRequest,
+    RelayCommittedReply, RelayCommittedRequest, RelayFetchOffsetsReply, RelayFetchOffsetsRequest,
+    RelayJoinTransactionReply, RelayJoinTransactionRequest, RelayReadReply, RelayReadRequest,
+    RelayWriteMarkersReply, RelayWriteMarkersRequest,
+};
+use protocol::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use tokio::time::Instant;
+use tonic::{Request, Response, Status};
+
+use super::{PartitionRead, local, transactions, wire};
+use crate::clients::caller::Caller;
+use crate::context::BrokerContext;
+use crate::control_plane::identity::NodeIdentity;
+use crate::partitions::append::AppendError;
+use crate::partitions::read::Limits;
+use crate::service::Service;
+
+/// The maximum request size. It holds one batch from a client request, whose limit is lower.
+const REQUEST_BYTES: usize = 8 << 20;
+/// The maximum timeout that a calling broker can request.
+const LONGEST: Duration = Duration::from_secs(300);
+
+/// The Relay service of a broker.
+#[derive(Debug)]
+pub(crate) struct RelayService {
+    identity: Arc<NodeIdentity>,
+    broker: Arc<BrokerContext>,
+}
+
+impl RelayService {
+    pub(crate) fn server(identity: Arc<NodeIdentity>, broker: Arc<BrokerContext>) -> RelayServer<Self> {
+        RelayServer::new(Self { identity, broker }).max_decoding_message_size(REQUEST_BYTES)
+    }
+
+    /// Validates the hello message and returns the calling broker's id.
+    fn greet(&self, hello: Option<&InternalHello>) -> Result<BrokerId, Status> {
+        let hello = hello.ok_or_else(|| Status::invalid_argument("the request has no greeting"))?;
+        self.identity.check(hello)?;
+        Ok(BrokerId(hello.node_id))
+    }
+
+    /// The [`Service`] for a request that another broker forwards on behalf of a client.
+    fn service<T>(&self, request: &Request<T>, hello: Option<&InternalHello>) -> Result<Service, Status> {
+        let caller = Caller::broker(self.greet(hello)?, request);
+        Ok(Service::new(Arc::clone(&self.broker), caller))
+    }
+}
+
+fn after(ms: u32) -> Instant {
+    Instant::now() + Duration::from_millis(ms.into()).min(LONGEST)
+}
+
+pub(super) fn topic_partition(topic_id: &[u8], partition: i32) -> Result<TopicPartition, Status> {
+    let id = TopicId::from_slice(topic_id).ok_or_else(|| Status::invalid_argument("not a topic id"))?;
+    Ok(TopicPartition::new(id, PartitionIndex(partition)))
+}
+
+#[tonic::async_trait]
+impl Relay for RelayService {
+    async fn append(
+        &self,
+        request: Request<RelayAppendRequest>,
+    ) -> Result<Response<RelayAppendReply>, Status> {
+        let request = request.into_inner();
+        self.greet(request.hello.as_ref())?;
+        let acks = wire::acks(request.acks());
+        let tp = topic_partition(&request.topic_id, request.partition)?;
+        let deadline = after(request.timeout_ms);
+        let outcome = local::append(&self.broker, tp, request.batch, acks, deadline).await;
+        Ok(Response::new(match outcome {
+            Ok(appended) => RelayAppendReply {
+                base_offset: appended.base_offset.get(),
+                log_append_time_ms: appended.log_append_time,
+                ..RelayAppendReply::default()
+            },
+            Err(refusal) => refused(refusal),
+        }))
+    }
+
+    async fn read(&self, request: Request<RelayReadRequest>) -> Result<Response<RelayReadReply>, Status> {
+        let request = request.into_inner();
+        self.greet(request.hello.as_ref())?;
+        let limits = Limits {
+            isolation: wire::isolation(request.isolation()),
+            min_bytes: 1,
+            max_bytes: request.max_bytes as usize,
+            wait_until: Some(after(request.wait_ms)),
+        };
+        let reads = request
+            .partitions
+            .iter()
+            .map(|read| {
+                Ok(PartitionRead {
+                    tp: topic_partition(&read.topic_id, read.partition)?,
+                    from: Offset(read.from),
+                    last_epoch: LeaderEpoch::from_wire(read.last_epoch),
+                })
+            })
+            .collect::<Result<Vec<_>, Status>>()?;
+        let found = local::read(&self.broker, &reads, limits).await;
+        let partitions = found.into_iter().map(wire::records_to_wire).collect();
+        Ok(Response::new(RelayReadReply { partitions }))
+    }
+
+    async fn commit(
+        &self,
+        request: Request<RelayCommitRequest>,
+    ) -> Result<Response<RelayCommitReply>, Status> {
+        let service = self.service(&request, request.get_ref().hello.as_ref())?;
+        let commit = request.into_inner().request.unwrap_or_default();
+        Ok(Response::new(match service.commit_here(&commit).await {
+            Ok(response) => RelayCommitReply {
+                error: None,
+                response: Some(response),
+            },
+            Err(error) => RelayCommitReply {
+                error: Some(error),
+                response: None,
+            },
+        }))
+    }
+
+    async fn committed(
+        &self,
+        request: Request<RelayCommittedRequest>,
+    ) -> Result<Response<RelayCommittedReply>, Status> {
+        let service = self.service(&request, request.get_ref().hello.as_ref())?;
+        let asked = request.into_inner().request.unwrap_or_default();
+        Ok(Response::new(match service.committed_here(&asked).await {
+            Ok(response) => RelayCommittedReply {
+                error: None,
+                response: Some(response),
+            },
+            Err(error) => RelayCommittedReply {
+                error: Some(error),
+                response: None,
+            },
+        }))
+    }
+
+    async fn fetch_offsets(
+        &self,
+        request: Request<RelayFetchOffsetsRequest>,
+    ) -> Result<Response<RelayFetchOffsetsReply>, Status> {
+        let service = self.service(&request, request.get_ref().hello.as_ref())?;
+        let reply = service.fetch_offsets_for_peer(request.into_inner()).await?;
+        Ok(Response::new(reply))
+    }
+
+    async fn join_transaction(
+        &self,
+        request: Request<RelayJoinTransactionRequest>,
+    ) -> Result<Response<RelayJoinTransactionReply>, Status> {
+        let request = request.into_inner();
+        self.greet(request.hello.as_ref())?;
+        Ok(Response::new(transactions::join(&self.broker, &request).await?))
+    }
+
+    type WriteMarkersStream = BoxStream<'static, Result<RelayWriteMarkersReply, Status>>;
+
+    async fn write_markers(
+        &self,
+        request: Request<RelayWriteMarkersRequest>,
+    ) -> Result<Response<Self::WriteMarkersStream>, Status> {
+        let request = request.into_inner();
+        self.greet(request.hello.as_ref())?;
+        let deadline = after(request.timeout_ms);
+        let markers = transactions::write_markers(&self.broker, &request.markers, deadline)?;
+        Ok(Response::new(markers))
+    }
+}
+
+fn refused(refusal: AppendError) -> RelayAppendReply {
+    RelayAppendReply {
+        error: Some(wire::kafka_error(refusal.error, refusal.message)),
+        faults: refusal.faults.into_iter().map(wire::fault_to_wire).collect(),
+        ..RelayAppendReply::default()
+    }
+}

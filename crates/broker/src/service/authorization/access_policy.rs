@@ -1,0 +1,73 @@
+//! Describes this broker's authentication and authorization to the controller, which rejects ACL and credential
+//! changes that would lock out the last administrator.
+
+use std::collections::BTreeSet;
+
+use protocol::grpc::v1::AccessPolicy;
+use security::Principal;
+use security::acl::WithoutAcl;
+use security::sasl::Mechanism;
+use security::scram::ScramMechanism;
+use security::tls::ClientAuth;
+
+use crate::clients::caller::Identity;
+use crate::service::Service;
+use crate::service::access::Grant;
+
+impl Service {
+    pub(in crate::service) fn access_policy(&self, grant: Grant) -> AccessPolicy {
+        let (broker, connection) = (self.broker(grant), &self.caller().connection);
+        let mut policy = AccessPolicy {
+            caller_address: connection.address.ip().to_canonical().to_string(),
+            ..AccessPolicy::default()
+        };
+        if let Some(authorizer) = &broker.config.authorizer {
+            policy.has_authorizer = true;
+            policy.super_users = authorizer
+                .super_users
+                .iter()
+                .map(|user| user.as_str().to_owned())
+                .collect();
+            policy.allow_everyone_if_no_acl = authorizer.without_acl == WithoutAcl::Allow;
+        }
+        let (mut mechanisms, mut others) = (BTreeSet::new(), BTreeSet::new());
+        for listener in &broker.config.listeners {
+            let caller = match &connection.identity {
+                Identity::Client(principal) if listener.name == *connection.listener => Some(principal),
+                _ => None,
+            };
+            let Some(sasl) = &listener.sasl else {
+                let client_auth = listener
+                    .tls
+                    .as_ref()
+                    .map_or(ClientAuth::None, |tls| tls.client_auth);
+                policy.accepts_certificates |= client_auth != ClientAuth::None;
+                others.extend((client_auth != ClientAuth::Required).then(Principal::anonymous));
+                others.extend(caller.cloned());
+                continue;
+            };
+            for mechanism in &sasl.mechanisms {
+                match (mechanism, &sasl.plain_users) {
+                    (Mechanism::Scram(scram), _) => mechanisms.extend([*scram]),
+                    (Mechanism::Plain, None) => mechanisms.extend(ScramMechanism::ALL),
+                    (Mechanism::Plain, Some(users)) => {
+                        others.extend(users.keys().map(|user| Principal::user(user)));
+                    }
+                    (Mechanism::OAuthBearer, _) => {
+                        policy.accepts_tokens = true;
+                        // A caller without a password has logged in with a token.
+                        let credentials = &broker.images.current().scram_credentials;
+                        let has_password = |user: &Principal| {
+                            let stored = |scram| credentials.contains_key(&(user.name().to_owned(), scram));
+                            ScramMechanism::ALL.into_iter().any(stored)
+                        };
+                        others.extend(caller.filter(|user| !has_password(user)).cloned());
+                    }
+                }
+            }
+        }
+        policy.scram_mechanisms = mechanisms.iter().map(|scram| scram.code().into()).collect();
+        policy.other_principals = others.iter().map(|user| user.as_str().to_owned()).collect();
+        policy
+    }
+}

@@ -1,0 +1,128 @@
+//! Lists, changes and explains ACLs.
+
+use std::sync::Arc;
+
+use protocol::ErrorCode;
+use protocol::grpc::v1::{CreateAclsRequest, DeleteAclsRequest, DeletedAcls, KafkaError};
+use security::acl::{AclBinding, AclSet, Authorizer, Client, Decision, Operation, Resource, WithoutAcl};
+use tokio::time::Instant;
+
+use crate::control_plane::controller_client::ControllerError;
+use crate::service::access::Grant;
+use crate::service::{Service, not_allowed};
+
+/// An authorization decision and its reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Explanation {
+    /// Whether the operation is allowed.
+    pub(crate) is_allowed: bool,
+    /// A readable reason for the decision.
+    pub(crate) reason: &'static str,
+    /// The deciding ACL, or `None` if no ACL decided.
+    pub(crate) acl: Option<AclBinding>,
+}
+
+impl Service {
+    /// All ACLs.
+    pub(crate) fn acls(&self) -> Result<AclSet, ControllerError> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+        self.authorizer(grant)?;
+        Ok(self.view().whole(grant).acls.clone())
+    }
+
+    /// Creates ACLs. Returns one result per ACL, in request order.
+    pub(crate) async fn create_acls(
+        &self,
+        mut request: CreateAclsRequest,
+        deadline: Instant,
+    ) -> Result<Vec<KafkaError>, ControllerError> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+        self.authorizer(grant)?;
+        let names = request.acls.iter().map(|acl| acl.resource_name.as_str());
+        self.note_change("create ACLs", names);
+        request.policy = Some(self.access_policy(grant));
+        let controller = &self.broker(grant).controller;
+        Ok(controller.create_acls(request, deadline).await?.results)
+    }
+
+    /// Deletes ACLs. Returns the ACLs that each filter removed, in request order.
+    pub(crate) async fn delete_acls(
+        &self,
+        mut request: DeleteAclsRequest,
+        deadline: Instant,
+    ) -> Result<Vec<DeletedAcls>, ControllerError> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+        self.authorizer(grant)?;
+        let names = request
+            .filters
+            .iter()
+            .map(|filter| filter.resource_name.as_deref().unwrap_or("every resource"));
+        self.note_change("delete ACLs", names);
+        request.policy = Some(self.access_policy(grant));
+        let controller = &self.broker(grant).controller;
+        Ok(controller.delete_acls(request, deadline).await?.results)
+    }
+
+    /// Explains whether `client` may perform `operation` on `resource`, using this broker's settings and ACLs.
+    pub(crate) fn explain(
+        &self,
+        client: Client<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<Explanation, ControllerError> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+        let authorizer = self.authorizer(grant)?;
+        let view = self.view();
+        let decision = authorizer.decide(&view.whole(grant).acls, client, operation, resource);
+        Ok(explanation(&decision, resource))
+    }
+
+    /// The authorizer. Without one, ACLs are not enforced and ACL requests fail with `SECURITY_DISABLED`.
+    fn authorizer(&self, grant: Grant) -> Result<&Arc<Authorizer>, ControllerError> {
+        let authorizer = self.broker(grant).config.authorizer.as_ref();
+        authorizer.ok_or_else(|| ControllerError::Refused {
+            code: ErrorCode::SecurityDisabled,
+            message: "No Authorizer is configured.".to_owned(),
+        })
+    }
+}
+
+fn explanation(decision: &Decision<'_>, resource: Resource<'_>) -> Explanation {
+    let (reason, acl) = match *decision {
+        Decision::SuperUser => ("super.users has the principal", None),
+        Decision::Allowed {
+            pattern_type,
+            name,
+            principal,
+            rule,
+        }
+        | Decision::Denied {
+            pattern_type,
+            name,
+            principal,
+            rule,
+        } => {
+            let acl = AclBinding {
+                resource_type: resource.resource_type,
+                pattern_type,
+                resource_name: name.to_owned(),
+                principal: principal.clone(),
+                host: rule.host().to_owned(),
+                operation: rule.operation,
+                permission: rule.permission,
+            };
+            ("an ACL says so", Some(acl))
+        }
+        Decision::NotAmongAllowed => ("ACLs are about this resource, and none of them allows it", None),
+        Decision::NoAcl(WithoutAcl::Allow) => (
+            "no ACL is about this resource, and allow.everyone.if.no.acl.found is true",
+            None,
+        ),
+        Decision::NoAcl(WithoutAcl::Refuse) => ("no ACL is about this resource", None),
+    };
+    Explanation {
+        is_allowed: decision.is_allowed(),
+        reason,
+        acl,
+    }
+}

@@ -1,0 +1,147 @@
+//! Lists and changes users' SCRAM credentials. Keys are never returned.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use metadata::ClusterImage;
+use protocol::ErrorCode;
+use protocol::grpc::v1::{
+    AlterScramCredentialsRequest, KafkaError, NamedError, ScramCredential, ScramCredentialRecord,
+};
+use security::Principal;
+use security::acl::Operation;
+use security::scram::ScramMechanism;
+use tokio::time::Instant;
+
+use crate::clients::caller::Identity;
+use crate::control_plane::controller_client::ControllerError;
+use crate::relay::kafka_error;
+use crate::service::access::Grant;
+use crate::service::{Service, not_allowed};
+
+/// A snapshot of the users that have SCRAM credentials.
+#[derive(Clone, Debug)]
+pub(crate) struct ScramUsers(Arc<ClusterImage>);
+
+/// The public parameters of one SCRAM credential.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ScramLogin {
+    pub(crate) mechanism: ScramMechanism,
+    /// The iteration count of the password hash.
+    pub(crate) iterations: u32,
+}
+
+impl ScramUsers {
+    /// All user names, sorted.
+    pub(crate) fn names(&self) -> BTreeSet<&str> {
+        let users = self.0.scram_credentials.keys();
+        users.map(|(user, _)| user.as_str()).collect()
+    }
+
+    /// The user's credentials. Empty for an unknown user.
+    pub(crate) fn logins(&self, user: &str) -> Vec<ScramLogin> {
+        let login = |mechanism| {
+            let credential = self.0.scram_credentials.get(&(user.to_owned(), mechanism))?;
+            Some(ScramLogin {
+                mechanism,
+                iterations: credential.iterations,
+            })
+        };
+        ScramMechanism::ALL.into_iter().filter_map(login).collect()
+    }
+}
+
+impl Service {
+    /// The users that have SCRAM credentials.
+    pub(crate) fn scram_users(&self) -> Result<ScramUsers, ControllerError> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+        Ok(self.all_scram_users(grant))
+    }
+
+    fn all_scram_users(&self, grant: Grant) -> ScramUsers {
+        ScramUsers(Arc::clone(self.view().whole(grant)))
+    }
+
+    /// Sets and removes credentials. Returns one result per user.
+    pub(crate) async fn alter_scram_credentials(
+        &self,
+        mut request: AlterScramCredentialsRequest,
+        deadline: Instant,
+    ) -> Result<Vec<NamedError>, ControllerError> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+        let mut refused = BTreeMap::new();
+        request.changes.retain(|change| {
+            let may = self.may_alter(grant, &change.user);
+            if !may {
+                refused.insert(change.user.clone(), only_for_super_users(&change.user));
+            }
+            may
+        });
+        let mut results = if request.changes.is_empty() {
+            Vec::new()
+        } else {
+            let users = request.changes.iter().map(|change| change.user.as_str());
+            self.note_change("alter SCRAM credentials", users);
+            request.policy = Some(self.access_policy(grant));
+            let controller = &self.broker(grant).controller;
+            controller.alter_scram_credentials(request, deadline).await?.users
+        };
+        results.extend(refused.into_iter().map(|(name, error)| NamedError {
+            name,
+            error: Some(error),
+        }));
+        Ok(results)
+    }
+
+    /// Replaces all of a user's credentials. An empty map removes them all.
+    pub(crate) async fn replace_scram_credentials(
+        &self,
+        user: &str,
+        credentials: BTreeMap<ScramMechanism, ScramCredential>,
+        timeout_ms: u32,
+        deadline: Instant,
+    ) -> Result<Option<KafkaError>, ControllerError> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+        let known = self.all_scram_users(grant).logins(user);
+        let mut wanted: BTreeMap<_, _> = known.iter().map(|login| (login.mechanism, None)).collect();
+        let set = credentials.into_iter();
+        wanted.extend(set.map(|(mechanism, credential)| (mechanism, Some(credential))));
+        if wanted.is_empty() {
+            let why = format!("user {user:?} has no password");
+            return Ok(Some(kafka_error(ErrorCode::ResourceNotFound, why)));
+        }
+        let changes = wanted
+            .into_iter()
+            .map(|(mechanism, credential)| ScramCredentialRecord {
+                user: user.to_owned(),
+                mechanism: mechanism.code().into(),
+                credential,
+            });
+        let request = AlterScramCredentialsRequest {
+            changes: changes.collect(),
+            timeout_ms,
+            policy: None,
+        };
+        let results = self.alter_scram_credentials(request, deadline).await?;
+        Ok(results.into_iter().next().and_then(|result| result.error))
+    }
+
+    /// Whether the caller may change `user`'s credentials. Only super users may change a super user's password.
+    /// Otherwise Alter on the cluster would be enough to become a super user.
+    fn may_alter(&self, grant: Grant, user: &str) -> bool {
+        let Some(authorizer) = &self.broker(grant).config.authorizer else {
+            return true;
+        };
+        let super_users = &authorizer.super_users;
+        let is_super = match &self.caller().connection.identity {
+            Identity::Client(principal) => super_users.contains(principal),
+            Identity::Broker(_) => false,
+        };
+        is_super || !super_users.contains(&Principal::user(user))
+    }
+}
+
+fn only_for_super_users(user: &str) -> KafkaError {
+    let why = format!("{user:?} is one of super.users: only they change its password");
+    kafka_error(ErrorCode::ClusterAuthorizationFailed, why)
+}

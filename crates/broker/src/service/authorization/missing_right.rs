@@ -1,0 +1,22 @@
+//! Records which permission a request lacked, so that the error response can name it.
+
+use std::sync::{Arc, OnceLock};
+
+use security::acl::{Operation, Resource};
+
+/// The first permission that was denied. The service fills it in if the request carries one as an extension.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MissingRight(Arc<OnceLock<String>>);
+
+impl MissingRight {
+    pub(in crate::service) fn tell(&self, operation: Operation, resource: Resource<'_>) {
+        let Resource { resource_type, name } = resource;
+        // Only the first denial is the cause of the failure.
+        let _ = self.0.set(format!("{operation} on {resource_type} {name}"));
+    }
+
+    /// The denied permission as text, such as `ALTER on TOPIC orders`.
+    pub(crate) fn told(&self) -> Option<&str> {
+        self.0.get().map(String::as_str)
+    }
+}

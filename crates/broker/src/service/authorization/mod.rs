@@ -1,0 +1,7 @@
+//! Administration of ACLs, SCRAM credentials and client quotas.
+
+pub(crate) mod access_policy;
+pub(crate) mod acls;
+pub(crate) mod credentials;
+pub(crate) mod missing_right;
+pub(crate) mod quotas;

@@ -1,0 +1,129 @@
+//! Lists and changes client quotas.
+
+use protocol::grpc::v1::{AlterClientQuotasRequest, KafkaError};
+use security::acl::Operation;
+use security::quota::{QuotaEntity, QuotaName, QuotaSet};
+use tokio::time::Instant;
+
+use crate::control_plane::controller_client::ControllerError;
+use crate::service::{Service, not_allowed};
+
+/// A condition on one component of a quota entity.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum QuotaPart {
+    /// The component has exactly this name.
+    Is(QuotaName),
+    /// The component is present, with any name.
+    IsNamed,
+}
+
+/// Whether a matching entity may have components that the filter does not name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum OtherParts {
+    #[default]
+    May,
+    MustNot,
+}
+
+/// A filter for quota entities. A component that is `None` has no condition of its own.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct QuotaFilter {
+    pub(crate) user: Option<QuotaPart>,
+    pub(crate) client_id: Option<QuotaPart>,
+    pub(crate) ip: Option<QuotaPart>,
+    pub(crate) others: OtherParts,
+}
+
+impl QuotaFilter {
+    /// Whether the entity matches the filter.
+    pub(crate) fn matches(&self, entity: &QuotaEntity) -> bool {
+        let parts = [
+            (&self.user, &entity.user),
+            (&self.client_id, &entity.client_id),
+            (&self.ip, &entity.ip),
+        ];
+        parts.iter().all(|(wanted, found)| match (wanted, found) {
+            (None, None) | (Some(QuotaPart::IsNamed), Some(_)) => true,
+            (None, Some(_)) => self.others == OtherParts::May,
+            (Some(QuotaPart::Is(wanted)), Some(found)) => wanted == found,
+            (Some(_), None) => false,
+        })
+    }
+}
+
+impl Service {
+    /// All quotas.
+    pub(crate) fn client_quotas(&self) -> Result<QuotaSet, ControllerError> {
+        let grant = self
+            .authorize_cluster(Operation::DescribeConfigs)
+            .map_err(not_allowed)?;
+        Ok(self.view().whole(grant).client_quotas.clone())
+    }
+
+    /// Changes quotas. Returns one result per entry, in request order.
+    pub(crate) async fn alter_client_quotas(
+        &self,
+        request: AlterClientQuotasRequest,
+        deadline: Instant,
+    ) -> Result<Vec<KafkaError>, ControllerError> {
+        let grant = self
+            .authorize_cluster(Operation::AlterConfigs)
+            .map_err(not_allowed)?;
+        let entities = request.entries.iter().filter_map(|entry| entry.entity.as_ref());
+        let names = entities.flat_map(|entity| {
+            let parts = [&entity.user, &entity.client_id, &entity.ip];
+            parts.into_iter().flatten().map(String::as_str)
+        });
+        self.note_change("alter client quotas", names);
+        if request.entries.is_empty() {
+            return Ok(Vec::new());
+        }
+        let controller = &self.broker(grant).controller;
+        Ok(controller.alter_client_quotas(request, deadline).await?.results)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entity(user: Option<&str>, client_id: Option<&str>) -> QuotaEntity {
+        let name = |name: &str| match name {
+            "" => QuotaName::Default,
+            name => QuotaName::Exactly(name.to_owned()),
+        };
+        QuotaEntity {
+            user: user.map(name),
+            client_id: client_id.map(name),
+            ip: None,
+        }
+    }
+
+    #[test]
+    fn a_filter_is_exact_about_what_it_names_and_strict_about_the_rest_where_asked() {
+        let entities = [
+            entity(Some("alice"), None),
+            entity(Some("alice"), Some("app")),
+            entity(Some(""), None),
+            entity(None, Some("app")),
+        ];
+        let meant = |user, others| {
+            let filter = QuotaFilter {
+                user,
+                others,
+                ..QuotaFilter::default()
+            };
+            let meant = entities.iter().map(|entity| filter.matches(entity));
+            meant.collect::<Vec<_>>()
+        };
+        let alice = || Some(QuotaPart::Is(QuotaName::Exactly("alice".to_owned())));
+        assert_eq!(meant(alice(), OtherParts::May), [true, true, false, false]);
+        assert_eq!(meant(alice(), OtherParts::MustNot), [true, false, false, false]);
+        let default = Some(QuotaPart::Is(QuotaName::Default));
+        assert_eq!(meant(default, OtherParts::May), [false, false, true, false]);
+        let named = Some(QuotaPart::IsNamed);
+        assert_eq!(meant(named, OtherParts::MustNot), [true, false, true, false]);
+        assert_eq!(meant(None, OtherParts::May), [true; 4]);
+        assert_eq!(meant(None, OtherParts::MustNot), [false; 4]);
+    }
+}

@@ -1,0 +1,365 @@
+//! Metadata changes, which the active controller decides. Each returns once this broker has applied the result.
+//!
+//! Unauthorized items are filtered out first, and their errors are merged with the controller's results.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::ApiKey;
+use metadata::{ConfigResource, records};
+use protocol::ErrorCode;
+use protocol::grpc::v1::{
+    AlterConfigsReply, AlterConfigsRequest, AlterConfigsResource, AlterConfigsResult,
+    AlterPartitionReassignmentsReply, AlterPartitionReassignmentsRequest, CreatePartitionsReply,
+    CreatePartitionsRequest, CreateTopicsReply, CreateTopicsRequest, CreatedTopic, DeleteTopicsReply,
+    DeleteTopicsRequest, DeletedTopic, DrainBrokerReply, DrainBrokerRequest, ElectLeadersReply,
+    ElectLeadersRequest, KafkaError, NamedError, RecoverPartitionsReply, RecoverPartitionsRequest,
+    TopicRef as WireTopicRef, UnregisterBrokerReply, UnregisterBrokerRequest, UpdateFeaturesReply,
+    UpdateFeaturesRequest,
+};
+use protocol::{TopicId, grpc::v1::ConfigResourceType};
+use security::acl::Operation;
+use tokio::time::Instant;
+
+use crate::clients::caller::QuotaViolationPolicy;
+use crate::control_plane::controller_client::ControllerError;
+use crate::relay::kafka_error;
+use crate::service::access::{Grant, View};
+use crate::service::{Service, TopicRef};
+
+type Changed<T> = Result<T, ControllerError>;
+
+/// The top-level error for an unauthorized request.
+pub(in crate::service) fn not_allowed(code: ErrorCode) -> ControllerError {
+    ControllerError::Refused {
+        code,
+        message: "not authorized".to_owned(),
+    }
+}
+
+/// Removes the items that `refused` rejects, and returns their error results.
+fn sort_out<T, A>(items: &mut Vec<T>, refused: impl Fn(&T) -> Option<A>) -> Vec<A> {
+    let mut answers = Vec::new();
+    items.retain(|item| {
+        let answer = refused(item);
+        let stays = answer.is_none();
+        answers.extend(answer);
+        stays
+    });
+    answers
+}
+
+/// A topic's partition count before the change, if the caller may perform `operation` on it.
+fn partitions_of(view: &View, topic: &str, operation: Operation) -> Option<usize> {
+    let topic = view.topic_named(topic, operation).ok()?;
+    Some(topic.partitions.len())
+}
+
+fn succeeded(error: Option<&KafkaError>) -> bool {
+    error.is_none_or(|error| error.code == 0)
+}
+
+/// The error for one unauthorized item.
+fn of_item(code: ErrorCode) -> KafkaError {
+    kafka_error(code, "not authorized")
+}
+
+impl Service {
+    /// Rejects the change if the caller exceeds its controller mutation quota (KIP-599).
+    fn refuse_haste(&self, change: ApiKey) -> Changed<()> {
+        if self.caller().hasty == QuotaViolationPolicy::Delayed {
+            return Ok(());
+        }
+        let debt = self.broker(Grant::FREE).quotas.change_debt(self.caller(), change);
+        if debt.is_zero() {
+            return Ok(());
+        }
+        Err(ControllerError::Refused {
+            code: ErrorCode::ThrottlingQuotaExceeded,
+            message: format!("controller_mutation_rate is exceeded: try again in {debt:.1?}"),
+        })
+    }
+
+    /// Charges created or deleted partitions to the caller's mutation quota.
+    fn charge_changes(&self, partitions: usize) {
+        let quotas = &self.broker(Grant::FREE).quotas;
+        quotas.charge_changes(self.caller(), partitions);
+    }
+
+    pub(crate) async fn create_topics(
+        &self,
+        mut request: CreateTopicsRequest,
+        deadline: Instant,
+    ) -> Changed<CreateTopicsReply> {
+        let only_asks = request.validate_only;
+        if !only_asks {
+            self.refuse_haste(ApiKey::CreateTopics)?;
+        }
+        let view = self.view();
+        // Create on the cluster covers every topic name.
+        let all = view.may_with_cluster(Operation::Create);
+        let refused = sort_out(&mut request.topics, |topic| {
+            (!all && view.authorize_topic(&topic.name, Operation::Create).is_err()).then(|| CreatedTopic {
+                name: topic.name.clone(),
+                error: Some(of_item(ErrorCode::TopicAuthorizationFailed)),
+                partitions: -1,
+                replication_factor: -1,
+                ..CreatedTopic::default()
+            })
+        });
+        let mut reply = if request.topics.is_empty() && !refused.is_empty() {
+            CreateTopicsReply::default()
+        } else {
+            let names = request.topics.iter().map(|topic| topic.name.as_str());
+            self.note_change("create topics", names);
+            let controller = &self.broker(Grant::FREE).controller;
+            controller.create_topics(request, deadline).await?
+        };
+        if !only_asks {
+            let made = reply
+                .topics
+                .iter()
+                .filter(|topic| succeeded(topic.error.as_ref()));
+            self.charge_changes(made.map(|topic| topic.partitions.max(0) as usize).sum());
+        }
+        for topic in &mut reply.topics {
+            if !view.may_with_topic(&topic.name, Operation::DescribeConfigs) {
+                topic.configs.clear();
+            }
+        }
+        reply.topics.extend(refused);
+        Ok(reply)
+    }
+
+    pub(crate) async fn delete_topics(
+        &self,
+        mut request: DeleteTopicsRequest,
+        deadline: Instant,
+    ) -> Changed<DeleteTopicsReply> {
+        self.refuse_haste(ApiKey::DeleteTopics)?;
+        let view = self.view();
+        let refused = sort_out(&mut request.topics, |topic| refused_deletion(&view, topic));
+        let mut reply = if request.topics.is_empty() && !refused.is_empty() {
+            DeleteTopicsReply::default()
+        } else {
+            let names = request.topics.iter().map(|topic| topic.name.as_str());
+            self.note_change("delete topics", names);
+            let controller = &self.broker(Grant::FREE).controller;
+            controller.delete_topics(request, deadline).await?
+        };
+        let deleted = reply
+            .topics
+            .iter()
+            .filter(|topic| succeeded(topic.error.as_ref()));
+        let partitions = deleted.filter_map(|topic| partitions_of(&view, &topic.name, Operation::Delete));
+        self.charge_changes(partitions.sum());
+        reply.topics.extend(refused);
+        Ok(reply)
+    }
+
+    pub(crate) async fn create_partitions(
+        &self,
+        mut request: CreatePartitionsRequest,
+        deadline: Instant,
+    ) -> Changed<CreatePartitionsReply> {
+        let only_asks = request.validate_only;
+        if !only_asks {
+            self.refuse_haste(ApiKey::CreatePartitions)?;
+        }
+        let view = self.view();
+        let wanted: BTreeMap<String, i32> = request
+            .topics
+            .iter()
+            .map(|topic| (topic.name.clone(), topic.count))
+            .collect();
+        let refused = sort_out(&mut request.topics, |topic| {
+            let refused = view.authorize_topic(&topic.name, Operation::Alter).err();
+            refused.map(|code| NamedError {
+                name: topic.name.clone(),
+                error: Some(of_item(code)),
+            })
+        });
+        let mut reply = if request.topics.is_empty() && !refused.is_empty() {
+            CreatePartitionsReply::default()
+        } else {
+            let names = request.topics.iter().map(|topic| topic.name.as_str());
+            self.note_change("create partitions", names);
+            let controller = &self.broker(Grant::FREE).controller;
+            controller.create_partitions(request, deadline).await?
+        };
+        if !only_asks {
+            let grown = reply
+                .topics
+                .iter()
+                .filter(|topic| succeeded(topic.error.as_ref()));
+            let made = grown.filter_map(|topic| {
+                let before = partitions_of(&view, &topic.name, Operation::Alter)?;
+                let after = usize::try_from(*wanted.get(&topic.name)?).ok()?;
+                Some(after.saturating_sub(before))
+            });
+            self.charge_changes(made.sum());
+        }
+        reply.topics.extend(refused);
+        Ok(reply)
+    }
+
+    pub(crate) async fn alter_configs(
+        &self,
+        mut request: AlterConfigsRequest,
+        deadline: Instant,
+    ) -> Changed<AlterConfigsReply> {
+        let refused = sort_out(&mut request.resources, |resource| {
+            let refused = self.authorize_alteration(resource).err();
+            refused.map(|code| AlterConfigsResult {
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name.clone(),
+                error: Some(of_item(code)),
+            })
+        });
+        let mut reply = if request.resources.is_empty() && !refused.is_empty() {
+            AlterConfigsReply::default()
+        } else {
+            let resources = request.resources.iter();
+            let names = resources.map(|resource| resource.resource_name.as_str());
+            self.note_change("alter configs", names);
+            let controller = &self.broker(Grant::FREE).controller;
+            controller.alter_configs(request, deadline).await?
+        };
+        reply.resources.extend(refused);
+        Ok(reply)
+    }
+
+    fn authorize_alteration(&self, resource: &AlterConfigsResource) -> Result<Grant, ErrorCode> {
+        match records::resource_from_record(resource.resource_type, &resource.resource_name) {
+            Ok(resource) => self.authorize_configs(Operation::AlterConfigs, &resource),
+            // The resource is invalid. The controller reports why.
+            Err(_) if resource.resource_type == ConfigResourceType::Topic as i32 => {
+                let view = self.view();
+                view.authorize_topic(&resource.resource_name, Operation::AlterConfigs)
+            }
+            Err(_) => self.authorize_cluster(Operation::AlterConfigs),
+        }
+    }
+
+    /// Authorizes describing or altering a resource's configuration. Brokers use the cluster's ACLs.
+    pub(in crate::service) fn authorize_configs(
+        &self,
+        operation: Operation,
+        resource: &ConfigResource,
+    ) -> Result<Grant, ErrorCode> {
+        match resource {
+            ConfigResource::Topic(topic) => self.view().authorize_topic(topic.as_str(), operation),
+            ConfigResource::Group(group) => self.authorize_group(operation, group),
+            ConfigResource::Broker(_) | ConfigResource::ClusterDefault => self.authorize_cluster(operation),
+        }
+    }
+
+    /// Elects leaders. An empty partition list means all partitions.
+    pub(crate) async fn elect_leaders(
+        &self,
+        request: ElectLeadersRequest,
+        deadline: Instant,
+    ) -> Changed<ElectLeadersReply> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+        let names = request.partitions.iter().map(|partition| partition.name.as_str());
+        self.note_change("elect leaders", names);
+        let controller = &self.broker(grant).controller;
+        controller.elect_leaders(request, deadline).await
+    }
+
+    /// Makes the chosen replicas leaders of partitions that have no complete replica available.
+    pub(crate) async fn recover_partitions(
+        &self,
+        request: RecoverPartitionsRequest,
+        deadline: Instant,
+    ) -> Changed<RecoverPartitionsReply> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+        let named: Vec<String> = request
+            .partitions
+            .iter()
+            .map(|wish| format!("{}-{} to broker {}", wish.topic, wish.partition, wish.leader))
+            .collect();
+        self.note_change("recover partitions", named.iter().map(String::as_str));
+        let controller = &self.broker(grant).controller;
+        controller.recover_partitions(request, deadline).await
+    }
+
+    /// Starts or cancels partition reassignments.
+    pub(crate) async fn alter_reassignments(
+        &self,
+        request: AlterPartitionReassignmentsRequest,
+        deadline: Instant,
+    ) -> Changed<AlterPartitionReassignmentsReply> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+        let named = request
+            .partitions
+            .iter()
+            .filter_map(|wish| wish.partition.as_ref());
+        self.note_change(
+            "reassign partitions",
+            named.map(|partition| partition.name.as_str()),
+        );
+        let controller = &self.broker(grant).controller;
+        controller.alter_partition_reassignments(request, deadline).await
+    }
+
+    /// Starts or stops draining a broker.
+    pub(crate) async fn drain_broker(
+        &self,
+        request: DrainBrokerRequest,
+        deadline: Instant,
+    ) -> Changed<DrainBrokerReply> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+        self.note_change("drain broker", [request.broker_id.to_string().as_str()]);
+        let controller = &self.broker(grant).controller;
+        controller.drain_broker(request, deadline).await
+    }
+
+    pub(crate) async fn unregister_broker(
+        &self,
+        request: UnregisterBrokerRequest,
+        deadline: Instant,
+    ) -> Changed<UnregisterBrokerReply> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+        self.note_change("unregister broker", [request.broker_id.to_string().as_str()]);
+        let controller = &self.broker(grant).controller;
+        controller.unregister_broker(request, deadline).await
+    }
+
+    pub(crate) async fn update_features(
+        &self,
+        request: UpdateFeaturesRequest,
+        deadline: Instant,
+    ) -> Changed<UpdateFeaturesReply> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+        let names = request.updates.iter().map(|update| update.name.as_str());
+        self.note_change("update features", names);
+        let controller = &self.broker(grant).controller;
+        controller.update_features(request, deadline).await
+    }
+}
+
+/// The result for an unauthorized topic deletion. If the request gave a topic id and the caller may not describe the
+/// topic, the result omits the name.
+fn refused_deletion(view: &View, topic: &WireTopicRef) -> Option<DeletedTopic> {
+    if view.may_with_cluster(Operation::Delete) {
+        return None;
+    }
+    let id = TopicId::from_slice(&topic.topic_id);
+    let reference = match id {
+        Some(id) if topic.name.is_empty() => TopicRef::Id(id),
+        _ => TopicRef::Name(topic.name.clone()),
+    };
+    // The controller reports unknown topics.
+    let Err(code @ ErrorCode::TopicAuthorizationFailed) = view.topic(&reference, Operation::Delete) else {
+        return None;
+    };
+    let seen = view.topic(&reference, Operation::Describe);
+    Some(DeletedTopic {
+        name: match seen {
+            Ok(seen) => seen.name.to_string(),
+            Err(_) => topic.name.clone(),
+        },
+        topic_id: topic.topic_id.clone(),
+        error: Some(of_item(code)),
+    })
+}

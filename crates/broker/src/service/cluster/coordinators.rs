@@ -1,0 +1,71 @@
+//! Locates group and transaction coordinators.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::ClusterImage;
+use protocol::{CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE};
+use security::acl::Operation;
+
+use crate::coordinators::{Located, located_in, transaction_located_in, transactions_served};
+use crate::service::access::Grant;
+use crate::service::{Service, TopicRef};
+
+/// The message for the client. The broker's log has the reason.
+const NOT_SERVED: &str =
+    "This cluster has no transactions before its administrator runs `ottla features upgrade`.";
+
+/// How long a coordinator is withheld from clients after this broker loses its connection to it. By then it has
+/// reconnected, or the controller has fenced it.
+const LOST_FOR: Duration = Duration::from_secs(3);
+
+/// The coordinator type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Coordinated {
+    Group,
+    Transaction,
+}
+
+impl Service {
+    /// Returns an image in which all coordinators of a type can be [located](Self::locate). The first request creates
+    /// their internal topic, which may take seconds. Clients ask after losing a coordinator, so if this broker has lost
+    /// it too, this waits briefly for its successor.
+    pub(crate) async fn coordinators(
+        &self,
+        of: Coordinated,
+    ) -> Result<Arc<ClusterImage>, (ErrorCode, String)> {
+        let topic = match of {
+            Coordinated::Group => {
+                self.broker(Grant::FREE).groups.ensure_topic().await?;
+                CONSUMER_OFFSETS
+            }
+            Coordinated::Transaction => {
+                transactions_served(&self.image()).map_err(|error| (error, NOT_SERVED.to_owned()))?;
+                self.broker(Grant::FREE).transactions.ensure_topic().await?;
+                TRANSACTION_STATE
+            }
+        };
+        let topic = TopicRef::Name(topic.to_owned());
+        Ok(self.settled_image(Some(&[topic])).await)
+    }
+
+    /// The coordinator of `key`. A broker that appears to be down is not returned, because librdkafka (2.16) waits for
+    /// it for up to the transaction timeout, even after learning of its successor.
+    pub(crate) fn locate(&self, of: Coordinated, image: &ClusterImage, key: &str) -> Located {
+        let asked = match of {
+            Coordinated::Group => self.authorize_group(Operation::Describe, key),
+            Coordinated::Transaction => self.authorize_transactional_id(Operation::Describe, key),
+        };
+        let grant = asked.map_err(|refused| (refused, "not authorized".to_owned()))?;
+        let id = match of {
+            Coordinated::Group => located_in(image, key),
+            Coordinated::Transaction => transaction_located_in(image, key),
+        }?;
+        let lost = self.broker(grant).lost_leaders.lost_since(id);
+        if lost.is_some_and(|since| since.elapsed() < LOST_FOR) {
+            let why = format!("broker {id} coordinates {key}, and cannot be reached");
+            return Err((ErrorCode::CoordinatorNotAvailable, why));
+        }
+        Ok(id)
+    }
+}

@@ -1,0 +1,57 @@
+//! Broker operations for `ottla doctor`.
+
+use protocol::grpc::v1::{AdvertisedBroker, DescribeListenerResponse, DiagnoseBrokerResponse};
+use tonic::Status;
+
+use crate::config::HostPort;
+use crate::control_plane::clock::wall_ms;
+use crate::service::Service;
+use crate::service::access::Grant;
+
+impl Service {
+    /// Describes the caller's listener. No permission is needed, because Metadata and SaslHandshake give every Kafka
+    /// client this information.
+    pub(crate) fn describe_listener(&self) -> Result<DescribeListenerResponse, Status> {
+        let mut listeners = self.broker(Grant::FREE).config.listeners.iter();
+        let listener = listeners.find(|listener| listener.name == self.listener());
+        let listener = listener.ok_or_else(|| Status::invalid_argument("this is not a client port"))?;
+        let image = self.image();
+        let brokers = image.live_brokers().map(|broker| {
+            let mut endpoints = broker.endpoints.iter();
+            let endpoint = endpoints.find(|endpoint| endpoint.listener == listener.name);
+            AdvertisedBroker {
+                broker_id: broker.id.get(),
+                address: endpoint.map(|at| HostPort::new(at.host.as_str(), at.port).to_string()),
+            }
+        });
+        let mechanisms = listener.sasl.iter().flat_map(|sasl| &sasl.mechanisms);
+        Ok(DescribeListenerResponse {
+            stale_metadata: self.broker(Grant::FREE).images.is_stale(),
+            broker_id: self.broker_id().get(),
+            cluster_id: image
+                .cluster_id
+                .as_ref()
+                .map_or_else(String::new, ToString::to_string),
+            listener: listener.name.clone(),
+            security_protocol: listener.security_protocol.name().to_owned(),
+            sasl_mechanisms: mechanisms.map(|mechanism| mechanism.name().to_owned()).collect(),
+            brokers: brokers.collect(),
+            clock_ms: wall_ms(),
+        })
+    }
+
+    /// How many voters this broker's `controller.quorum.voters` lists.
+    pub(crate) fn configured_voters(&self) -> usize {
+        let listed = self
+            .broker(Grant::FREE)
+            .config
+            .node_defaults
+            .value("controller.quorum.voters");
+        listed.map_or(0, |listed| metadata::configs::list_items(listed).len())
+    }
+
+    /// Diagnoses this broker. The result is identical for all callers that may describe the cluster.
+    pub(crate) async fn diagnose(&self, grant: Grant) -> Result<DiagnoseBrokerResponse, Status> {
+        self.broker(grant).diagnostics.diagnose().await
+    }
+}

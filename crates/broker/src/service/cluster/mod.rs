@@ -1,0 +1,132 @@
+//! Cluster information for clients, from this broker's image or from the active controller.
+
+pub(crate) mod changes;
+pub(crate) mod coordinators;
+pub(crate) mod diagnosis;
+pub(crate) mod log_directories;
+pub(crate) mod peer;
+pub(crate) mod quorum;
+
+use std::sync::Arc;
+
+use metadata::{ClusterImage, Topic};
+use protocol::BrokerId;
+use protocol::grpc::v1::{
+    DescribeBalanceReply, DescribeBalanceRequest, DescribeQuorumReply, DescribeQuorumRequest,
+};
+use security::acl::Operation;
+use tokio::time::Instant;
+
+use super::access::Grant;
+use super::{Service, TopicRef, View, not_allowed};
+use crate::control_plane::controller_client::ControllerError;
+use crate::control_plane::session::ImageStore;
+
+/// The broker has not reached a controller since it started. Its empty image must not be reported as a cluster without
+/// topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "this broker has no metadata yet: it has reached no active controller since its start; check that a \
+     majority of controller.quorum.voters runs, or ask another broker"
+)]
+pub(crate) struct NoMetadataYet;
+
+/// The current image, or an error if no metadata has arrived yet.
+fn known_image(images: &ImageStore) -> Result<Arc<ClusterImage>, NoMetadataYet> {
+    let image = images.current();
+    if image.offset.is_none() {
+        return Err(NoMetadataYet);
+    }
+    Ok(image)
+}
+
+impl Service {
+    /// This broker's id.
+    pub(crate) fn broker_id(&self) -> BrokerId {
+        self.broker(Grant::FREE).config.node_id
+    }
+
+    /// The caller's listener. Responses advertise this listener's addresses.
+    pub(crate) fn listener(&self) -> &str {
+        &self.caller().connection.listener
+    }
+
+    /// The unfiltered current image, for requests that are already authorized.
+    pub(super) fn image(&self) -> Arc<ClusterImage> {
+        self.broker(Grant::FREE).images.current()
+    }
+
+    /// The caller's view of the current image, or an error if no metadata has arrived yet.
+    pub(crate) fn known_view(&self) -> Result<View, NoMetadataYet> {
+        known_image(&self.broker(Grant::FREE).images).map(|image| self.view_of(image))
+    }
+
+    /// The view for a metadata response about the `asked` topics, or about all topics.
+    ///
+    /// If this broker has lost its connection to one of their leaders, this waits for the election, for at most
+    /// [`replication::streams::LOST_FOR`]. The client has often just lost that leader too, and a new one is elected
+    /// within tens of milliseconds. Returning the dead leader would delay the client until its next refresh, by a
+    /// second or more.
+    pub(crate) async fn settled_view(&self, asked: Option<&[TopicRef]>) -> View {
+        self.view_of(self.settled_image(asked).await)
+    }
+
+    pub(super) async fn settled_image(&self, asked: Option<&[TopicRef]>) -> Arc<ClusterImage> {
+        let mut images = self.broker(Grant::FREE).images.subscribe();
+        loop {
+            let image = Arc::clone(&images.borrow_and_update());
+            let until = match asked {
+                None => image
+                    .topics
+                    .values()
+                    .find_map(|topic| self.led_by_the_lost(topic)),
+                Some(asked) => asked
+                    .iter()
+                    .filter_map(|topic| topic.look_up(&image).ok())
+                    .find_map(|topic| self.led_by_the_lost(topic)),
+            };
+            let Some(until) = until else { return image };
+            // The next iteration handles both a timeout and a change. Stop waiting if the sender is gone.
+            if let Ok(Err(_)) = tokio::time::timeout_at(until, images.changed()).await {
+                return image;
+            }
+        }
+    }
+
+    /// The deadline for awaiting an election, if one of the topic's leaders was just lost.
+    fn led_by_the_lost(&self, topic: &Topic) -> Option<Instant> {
+        let lost = &self.broker(Grant::FREE).lost_leaders;
+        topic
+            .partitions
+            .values()
+            .find_map(|partition| lost.lost_until(partition.leader?))
+    }
+
+    /// The maximum number of partitions in one response.
+    pub(crate) fn max_partitions_described(&self) -> usize {
+        self.broker(Grant::FREE).config.max_partitions_described
+    }
+
+    /// Describes the controllers and their positions in the metadata log.
+    pub(crate) async fn describe_quorum(
+        &self,
+        deadline: Instant,
+    ) -> Result<DescribeQuorumReply, ControllerError> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+        let controller = &self.broker(grant).controller;
+        controller
+            .describe_quorum(DescribeQuorumRequest {}, deadline)
+            .await
+    }
+    /// Describes the balancer's automatic reassignments.
+    pub(crate) async fn describe_balance(
+        &self,
+        deadline: Instant,
+    ) -> Result<DescribeBalanceReply, ControllerError> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+        let controller = &self.broker(grant).controller;
+        controller
+            .describe_balance(DescribeBalanceRequest {}, deadline)
+            .await
+    }
+}

@@ -1,0 +1,30 @@
+//! Forwards operations to another broker's internal port, using `admin.proto` messages.
+
+use std::time::Duration;
+
+use protocol::BrokerId;
+use security::acl::Operation;
+use tonic::Status;
+
+use crate::peers::admin::PeerAdmin;
+use crate::service::Service;
+use crate::service::access::Grant;
+
+impl Service {
+    /// An admin client for broker `id`, with `patience` as its request timeout. An error means that nothing was sent.
+    pub(crate) async fn peer(&self, id: BrokerId, patience: Duration) -> Result<PeerAdmin, Status> {
+        // The request was authorized here, and the other broker trusts this one.
+        self.broker(Grant::FREE).peers.admin(id, patience).await
+    }
+
+    /// Starts the controlled shutdown of this or another broker.
+    pub(crate) async fn shut_down_broker(&self, id: BrokerId) -> Result<(), Status> {
+        let allowed = self.authorize_cluster(Operation::Alter);
+        let grant = allowed.map_err(|_| Status::permission_denied("not authorized to end brokers"))?;
+        if id == self.broker_id() {
+            self.check_quorum_survives_shutdown(grant).await?;
+        }
+        self.note_change("shut down broker", [id.to_string().as_str()]);
+        self.broker(grant).shutdown.end(id).await
+    }
+}

@@ -1,0 +1,86 @@
+//! Adds controllers to the quorum and removes them (KIP-853).
+
+use std::time::Duration;
+
+use metadata::configs::list_items;
+use protocol::ErrorCode;
+use protocol::grpc::v1::{
+    AddVoterReply, AddVoterRequest, PrepareShutdownRequest, RemoveVoterReply, RemoveVoterRequest,
+};
+use security::acl::Operation;
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::changes::not_allowed;
+use crate::control_plane::controller_client::ControllerError;
+use crate::service::Service;
+use crate::service::access::Grant;
+
+/// How long a shutdown waits for the active controller; less than a forwarding broker waits for this one.
+const SHUTDOWN_CHECK_TIMEOUT: Duration = Duration::from_secs(8);
+
+impl Service {
+    /// Adds a controller to the quorum. If `cluster_id` is given, it must match this cluster.
+    pub(crate) async fn add_voter(
+        &self,
+        cluster_id: Option<&str>,
+        request: AddVoterRequest,
+        deadline: Instant,
+    ) -> Result<AddVoterReply, ControllerError> {
+        let grant = self.may_change_quorum(cluster_id)?;
+        self.note_change("add controller", [request.address.as_str()]);
+        let controller = &self.broker(grant).controller;
+        controller.add_voter(request, deadline).await
+    }
+
+    /// Removes a controller from the quorum. If `cluster_id` is given, it must match this cluster.
+    pub(crate) async fn remove_voter(
+        &self,
+        cluster_id: Option<&str>,
+        request: RemoveVoterRequest,
+        deadline: Instant,
+    ) -> Result<RemoveVoterReply, ControllerError> {
+        let grant = self.may_change_quorum(cluster_id)?;
+        self.note_change("remove controller", [request.node_id.to_string().as_str()]);
+        let controller = &self.broker(grant).controller;
+        controller.remove_voter(request, deadline).await
+    }
+
+    /// Rejects this node's shutdown if it is a controller too and the quorum needs its vote.
+    pub(in crate::service) async fn check_quorum_survives_shutdown(
+        &self,
+        grant: Grant,
+    ) -> Result<(), Status> {
+        let broker = self.broker(grant);
+        let roles = broker.config.node_defaults.value("process.roles");
+        if !roles.is_some_and(|roles| list_items(roles).contains(&"controller")) {
+            return Ok(());
+        }
+        let node_id = broker.config.node_id.get();
+        let deadline = Instant::now() + SHUTDOWN_CHECK_TIMEOUT;
+        match broker
+            .controller
+            .prepare_shutdown(PrepareShutdownRequest { node_id }, deadline)
+            .await
+        {
+            Ok(_) => Ok(()),
+            Err(ControllerError::Refused { message, .. }) => Err(Status::failed_precondition(message)),
+            Err(error) => Err(Status::failed_precondition(format!(
+                "node {node_id} is also a controller, and it is not known whether the quorum can do without it: {error}. \
+                 To stop the node anyway, send it SIGTERM"
+            ))),
+        }
+    }
+
+    fn may_change_quorum(&self, cluster_id: Option<&str>) -> Result<Grant, ControllerError> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+        let own = self.broker(Grant::FREE).images.current().cluster_id.clone();
+        match (cluster_id, own) {
+            (Some(wanted), Some(own)) if wanted != own.as_str() => Err(ControllerError::Refused {
+                code: ErrorCode::InconsistentClusterId,
+                message: format!("this is cluster {own}, not {}", wanted.escape_default()),
+            }),
+            _ => Ok(grant),
+        }
+    }
+}

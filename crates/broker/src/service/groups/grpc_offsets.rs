@@ -1,0 +1,608 @@
+//! Commits and fetches group offsets for gRPC clients, like a Kafka consumer that is not a group member.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use kafka_protocol::messages::{GroupId as WireGroupId, OffsetCommitRequest, TopicName as WireTopicName};
+use kafka_protocol::protocol::StrBytes;
+use metadata::ClusterImage;
+use protocol::grpc::v1::{
+    CommitRequest, CommitResponse, CommitResult, CommittedOffset, CommittedRequest, CommittedResponse,
+    KafkaError, OffsetToCommit, RelayCommitRequest, RelayCommittedRequest,
+};
+use protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicName};
+use security::acl::Operation;
+use tokio::time::Instant;
+use tonic::{Code, ConnectError, Response, Status};
+
+use super::repeated::{Answering, may_find_it, unavailable};
+use super::search::Coordinator;
+use crate::control_plane::controller_client::MetadataUnconfirmed;
+use crate::coordinators::coordinator_of;
+use crate::relay::{code_of, kafka_error};
+use crate::service::Service;
+use crate::service::access::Grant;
+use coordinator::group::{GroupReply, GroupRequest};
+
+/// The OffsetCommit and OffsetFetch version used for coordinator requests.
+pub(super) const OFFSETS_API: i16 = 9;
+/// The maximum length of a Kafka protocol string, in bytes.
+const LONGEST_STRING: usize = i16::MAX as usize;
+/// The maximum number of offsets in one call.
+const MOST_OFFSETS: usize = 10_000;
+/// The maximum number of characters of a group id in an error message, which is repeated for every offset.
+const QUOTED_CHARS: usize = 100;
+
+impl Service {
+    /// Commits offsets at the group's coordinator. An error applies to the whole call.
+    pub(crate) async fn commit(
+        &self,
+        mut request: CommitRequest,
+        deadline: Instant,
+    ) -> Result<CommitResponse, KafkaError> {
+        check_commit(&request)?;
+        let grant = self.authorize_group(Operation::Read, &request.group_id);
+        let grant = grant.map_err(not_allowed)?;
+        let view = self.view();
+        let offsets = std::mem::take(&mut request.offsets);
+        let refused: Vec<Option<CommitResult>> = offsets
+            .iter()
+            .map(|offset| {
+                let refused = view.authorize_topic(&offset.topic, Operation::Read).err()?;
+                Some(CommitResult {
+                    topic: offset.topic.clone(),
+                    partition: offset.partition,
+                    error: Some(not_allowed(refused)),
+                })
+            })
+            .collect();
+        let allowed = offsets.into_iter().zip(&refused);
+        let allowed = allowed.filter(|(_, refused)| refused.is_none());
+        request.offsets = allowed.map(|(offset, _)| offset).collect();
+        if request.offsets.is_empty() && !refused.is_empty() {
+            let offsets = refused.into_iter().flatten().collect();
+            return Ok(CommitResponse { offsets });
+        }
+        let committed = self.commit_allowed(grant, request, deadline).await?;
+        let mut committed = committed.offsets.into_iter();
+        let results = refused
+            .into_iter()
+            .map(|refused| refused.or_else(|| committed.next()));
+        Ok(CommitResponse {
+            offsets: results.flatten().collect(),
+        })
+    }
+
+    async fn commit_allowed(
+        &self,
+        grant: Grant,
+        request: CommitRequest,
+        deadline: Instant,
+    ) -> Result<CommitResponse, KafkaError> {
+        let asked = &request;
+        let in_doubt = AtomicBool::new(false);
+        let doubt = &in_doubt;
+        let ask = move |coordinator: Coordinator| -> Answering<'_, CommitResponse> {
+            Box::pin(async move {
+                let answer = match coordinator {
+                    Coordinator::Here => Ok(self.commit_here(asked).await),
+                    Coordinator::There(id) => {
+                        let peers = &self.broker(grant).peers;
+                        let mut peer = match peers.client(id) {
+                            Ok(peer) => peer,
+                            Err(status) => return Ok(Err(unavailable(&status))),
+                        };
+                        let call = RelayCommitRequest {
+                            hello: Some(peers.hello(id)),
+                            request: Some(asked.clone()),
+                        };
+                        let reply = peer.commit(call).await.map(Response::into_inner);
+                        reply.map(|reply| answer_of(reply.error, reply.response))
+                    }
+                };
+                if leaves_doubt(&answer) {
+                    doubt.store(true, Ordering::Relaxed);
+                }
+                answer
+            })
+        };
+        let asks_again = |answer: &Result<CommitResponse, KafkaError>| match answer {
+            Ok(response) => response
+                .offsets
+                .iter()
+                .any(|result| result.error.as_ref().is_some_and(may_find_it)),
+            Err(error) => may_find_it(error),
+        };
+        let answer = self
+            .ask_repeatedly(&request.group_id, deadline, ask, asks_again)
+            .await;
+        if in_doubt.load(Ordering::Relaxed) {
+            doubted(answer)
+        } else {
+            answer
+        }
+    }
+
+    /// Fetches committed offsets from the group's coordinator. An error applies to the whole call.
+    pub(crate) async fn committed(
+        &self,
+        request: CommittedRequest,
+        deadline: Instant,
+    ) -> Result<CommittedResponse, KafkaError> {
+        check_committed(&request)?;
+        let grant = self.authorize_group(Operation::Describe, &request.group_id);
+        let grant = grant.map_err(not_allowed)?;
+        let view = self.view();
+        for topic in &request.topics {
+            let allowed = view.authorize_topic(&topic.topic, Operation::Describe);
+            allowed.map_err(not_allowed)?;
+        }
+        let asked = &request;
+        let ask = move |coordinator: Coordinator| -> Answering<'_, CommittedResponse> {
+            Box::pin(async move {
+                match coordinator {
+                    Coordinator::Here => Ok(self.committed_here(asked).await),
+                    Coordinator::There(id) => {
+                        let peers = &self.broker(grant).peers;
+                        let mut peer = match peers.client(id) {
+                            Ok(peer) => peer,
+                            Err(status) => return Ok(Err(unavailable(&status))),
+                        };
+                        let call = RelayCommittedRequest {
+                            hello: Some(peers.hello(id)),
+                            request: Some(asked.clone()),
+                        };
+                        let reply = peer.committed(call).await?.into_inner();
+                        Ok(answer_of(reply.error, reply.response))
+                    }
+                }
+            })
+        };
+        let asks_again =
+            |answer: &Result<CommittedResponse, KafkaError>| answer.as_ref().is_err_and(may_find_it);
+        let answer = self.ask_repeatedly(&request.group_id, deadline, ask, asks_again);
+        let mut answer = answer.await?;
+        // A request for all offsets omits the topics that the caller may not describe.
+        answer
+            .offsets
+            .retain(|offset| view.may_with_topic(&offset.topic, Operation::Describe));
+        Ok(answer)
+    }
+}
+
+fn not_allowed(refused: ErrorCode) -> KafkaError {
+    kafka_error(refused, "not authorized")
+}
+
+/// Converts another broker's reply to a result.
+fn answer_of<T: Default>(error: Option<KafkaError>, response: Option<T>) -> Result<T, KafkaError> {
+    match error {
+        Some(error) => Err(error),
+        None => Ok(response.unwrap_or_default()),
+    }
+}
+
+/// Whether the call certainly had no effect, because the connection failed or the peer does not implement it.
+fn was_not_taken(status: &Status) -> bool {
+    let mut causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
+    status.code() == Code::Unimplemented || causes.any(<dyn std::error::Error>::is::<ConnectError>)
+}
+
+/// Whether a commit attempt has an unknown outcome: no response arrived, or the coordinator could not confirm a record
+/// that may be in its log.
+fn leaves_doubt(attempt: &Result<Result<CommitResponse, KafkaError>, Status>) -> bool {
+    let unconfirmed = |error: &KafkaError| {
+        matches!(
+            code_of(error),
+            ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator
+        )
+    };
+    match attempt {
+        Err(status) => !was_not_taken(status),
+        Ok(Ok(response)) => {
+            let mut errors = response.offsets.iter().filter_map(|result| result.error.as_ref());
+            errors.any(unconfirmed)
+        }
+        // The commit was rejected before anything was written.
+        Ok(Err(_)) => false,
+    }
+}
+
+/// Adjusts the result of a commit after an attempt with an unknown outcome. Later errors that imply that nothing was
+/// written become `REQUEST_TIMED_OUT`.
+fn doubted(answer: Result<CommitResponse, KafkaError>) -> Result<CommitResponse, KafkaError> {
+    let told = |error: KafkaError| {
+        // Members may have joined since the earlier attempt.
+        if !may_find_it(&error) && code_of(&error) != ErrorCode::UnknownMemberId {
+            return error;
+        }
+        let why = "a coordinator did not confirm the commit: it may have been done";
+        kafka_error(ErrorCode::RequestTimedOut, why)
+    };
+    let mut response = answer.map_err(told)?;
+    for result in &mut response.offsets {
+        result.error = result.error.take().map(told);
+    }
+    Ok(response)
+}
+
+impl Service {
+    /// Commits offsets on the local coordinator.
+    pub(crate) async fn commit_here(&self, request: &CommitRequest) -> Result<CommitResponse, KafkaError> {
+        check_commit(request)?;
+        let named = request.offsets.iter();
+        let named = named.map(|offset| (offset.topic.as_str(), offset.partition));
+        let unconfirmed = self.catch_up_with(Ok(Grant::FREE), named.collect()).await;
+        let image = self.image();
+        // Fail the whole call here. A per-offset `NOT_COORDINATOR` would mean that the coordinator moved during the
+        // write.
+        if coordinator_of(&image, &request.group_id) != Some(self.broker_id()) {
+            let why = format!("broker {} does not coordinate the group", self.broker_id());
+            return Err(kafka_error(ErrorCode::NotCoordinator, why));
+        }
+        // As in the Kafka API, reject unknown partitions before calling the coordinator.
+        let refused: Vec<Option<KafkaError>> = request
+            .offsets
+            .iter()
+            .map(
+                |offset| match unconfirmed.check(&offset.topic, offset.partition) {
+                    Ok(()) => refusal_of(&image, offset),
+                    Err(error) => Some(kafka_error(error, MetadataUnconfirmed.to_string())),
+                },
+            )
+            .collect();
+        let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
+        let accepted = request.offsets.iter().zip(&refused);
+        for (offset, _) in accepted.filter(|(_, refused)| refused.is_none()) {
+            let partition = OffsetCommitRequestPartition::default()
+                .with_partition_index(offset.partition)
+                .with_committed_offset(offset.offset)
+                .with_committed_leader_epoch(offset.leader_epoch.unwrap_or(-1))
+                .with_committed_metadata(Some(StrBytes::from_string(offset.metadata.clone())));
+            topics.entry(&offset.topic).or_default().push(partition);
+        }
+        let mut codes: BTreeMap<String, BTreeMap<i32, i16>> = BTreeMap::new();
+        if !topics.is_empty() {
+            let topics = topics.into_iter().map(|(topic, partitions)| {
+                OffsetCommitRequestTopic::default()
+                    .with_name(WireTopicName(StrBytes::from_string(topic.to_owned())))
+                    .with_partitions(partitions)
+            });
+            let commit = OffsetCommitRequest::default()
+                .with_group_id(wire_group(&request.group_id))
+                .with_generation_id_or_member_epoch(-1)
+                .with_topics(topics.collect());
+            for topic in self.commit_offsets(OFFSETS_API, commit).await.topics {
+                let of_partitions = topic.partitions.iter();
+                codes
+                    .entry(topic.name.to_string())
+                    .or_default()
+                    .extend(of_partitions.map(|partition| (partition.partition_index, partition.error_code)));
+            }
+        }
+        let results = request.offsets.iter().zip(refused).map(|(offset, refused)| {
+            let decided = || {
+                let code = codes
+                    .get(&offset.topic)
+                    .and_then(|of_topic| of_topic.get(&offset.partition).copied())
+                    .unwrap_or(ErrorCode::UnknownServerError.code());
+                error_of(code, &request.group_id)
+            };
+            CommitResult {
+                topic: offset.topic.clone(),
+                partition: offset.partition,
+                error: refused.or_else(decided),
+            }
+        });
+        Ok(CommitResponse {
+            offsets: results.collect(),
+        })
+    }
+
+    /// Fetches committed offsets from the local coordinator.
+    pub(crate) async fn committed_here(
+        &self,
+        request: &CommittedRequest,
+    ) -> Result<CommittedResponse, KafkaError> {
+        check_committed(request)?;
+        // To return whole topics, fetch all offsets and filter them.
+        let everything =
+            request.topics.is_empty() || request.topics.iter().any(|topic| topic.partitions.is_empty());
+        let named = request.topics.iter().map(|topic| {
+            OffsetFetchRequestTopics::default()
+                .with_name(WireTopicName(StrBytes::from_string(topic.topic.clone())))
+                .with_partition_indexes(topic.partitions.clone())
+        });
+        let fetch = OffsetFetchRequestGroup::default()
+            .with_group_id(wire_group(&request.group_id))
+            .with_member_epoch(-1)
+            .with_topics((!everything).then(|| named.collect()));
+        let asked = GroupRequest::FetchOffsets {
+            group: fetch,
+            require_stable: false,
+        };
+        let GroupReply::FetchOffsets(fetched) = self.ask_group(OFFSETS_API, asked).await else {
+            return Err(kafka_error(ErrorCode::UnknownServerError, ""));
+        };
+        if let Some(error) = error_of(fetched.error_code, &request.group_id) {
+            return Err(error);
+        }
+        // The requested partitions by topic. An empty set means all partitions.
+        let mut wanted: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+        for topic in &request.topics {
+            wanted.entry(&topic.topic).or_default().extend(&topic.partitions);
+        }
+        let is_wanted = |topic: &str, partition: i32| {
+            wanted.is_empty()
+                || wanted
+                    .get(topic)
+                    .is_some_and(|named| named.is_empty() || named.contains(&partition))
+        };
+        let mut offsets = Vec::new();
+        for topic in fetched.topics {
+            for partition in topic.partitions {
+                if is_wanted(&topic.name, partition.partition_index) {
+                    offsets.push(CommittedOffset {
+                        topic: topic.name.to_string(),
+                        partition: partition.partition_index,
+                        offset: (partition.committed_offset >= 0).then_some(partition.committed_offset),
+                        leader_epoch: LeaderEpoch::from_wire(partition.committed_leader_epoch)
+                            .map(LeaderEpoch::get),
+                        metadata: partition
+                            .metadata
+                            .map_or_else(String::new, |text| text.to_string()),
+                    });
+                }
+            }
+        }
+        if everything {
+            // Explicitly requested partitions appear in the response even without a committed offset.
+            let found: BTreeSet<(&str, i32)> = offsets
+                .iter()
+                .map(|offset| (offset.topic.as_str(), offset.partition))
+                .collect();
+            let named = wanted
+                .iter()
+                .flat_map(|(&topic, named)| named.iter().map(move |&partition| (topic, partition)));
+            let missing: Vec<CommittedOffset> = named
+                .filter(|named| !found.contains(named))
+                .map(|(topic, partition)| CommittedOffset {
+                    topic: topic.to_owned(),
+                    partition,
+                    ..CommittedOffset::default()
+                })
+                .collect();
+            offsets.extend(missing);
+        }
+        Ok(CommittedResponse { offsets })
+    }
+}
+
+/// Validates a commit up front, so that a small request cannot cause a large amount of work.
+fn check_commit(request: &CommitRequest) -> Result<(), KafkaError> {
+    check_group(&request.group_id)?;
+    check_count(request.offsets.len())?;
+    request
+        .offsets
+        .iter()
+        .try_for_each(|offset| check_topic(&offset.topic))
+}
+
+/// Like [`check_commit`]. Each partition counts towards the limit, and a topic without partitions counts as one.
+fn check_committed(request: &CommittedRequest) -> Result<(), KafkaError> {
+    check_group(&request.group_id)?;
+    let named = request.topics.iter().map(|topic| topic.partitions.len().max(1));
+    check_count(named.sum())?;
+    request
+        .topics
+        .iter()
+        .try_for_each(|topic| check_topic(&topic.topic))
+}
+
+fn check_count(offsets: usize) -> Result<(), KafkaError> {
+    if offsets <= MOST_OFFSETS {
+        return Ok(());
+    }
+    let why = format!("a call has at most {MOST_OFFSETS} offsets, not {offsets}");
+    Err(kafka_error(ErrorCode::InvalidRequest, why))
+}
+
+/// Validates a topic name. This bounds its length, which matters because the response repeats it for each partition.
+fn check_topic(name: &str) -> Result<(), KafkaError> {
+    match TopicName::new(name) {
+        Ok(_) => Ok(()),
+        Err(error) => Err(kafka_error(ErrorCode::InvalidTopicException, error.to_string())),
+    }
+}
+
+fn check_group(group: &str) -> Result<(), KafkaError> {
+    if group.len() <= LONGEST_STRING {
+        return Ok(());
+    }
+    Err(kafka_error(
+        ErrorCode::InvalidGroupId,
+        format!("a group's id has at most {LONGEST_STRING} bytes"),
+    ))
+}
+
+pub(super) fn wire_group(group: &str) -> WireGroupId {
+    WireGroupId(StrBytes::from_string(group.to_owned()))
+}
+
+/// The error for an offset that is rejected before it reaches the coordinator.
+fn refusal_of(image: &ClusterImage, offset: &OffsetToCommit) -> Option<KafkaError> {
+    let there = image
+        .topic(&offset.topic)
+        .is_some_and(|topic| topic.partitions.contains_key(&PartitionIndex(offset.partition)));
+    if !there {
+        let why = format!("there is no partition {} of {}", offset.partition, offset.topic);
+        return Some(kafka_error(ErrorCode::UnknownTopicOrPartition, why));
+    }
+    if offset.offset < 0 {
+        return Some(kafka_error(
+            ErrorCode::InvalidRequest,
+            format!("{} is no offset", offset.offset),
+        ));
+    }
+    (offset.metadata.len() > LONGEST_STRING).then(|| {
+        let why = format!("metadata have at most {LONGEST_STRING} bytes");
+        kafka_error(ErrorCode::OffsetMetadataTooLarge, why)
+    })
+}
+
+/// Adds a readable message to a coordinator's error code. Returns `None` for success.
+pub(super) fn error_of(code: i16, group: &str) -> Option<KafkaError> {
+    if code == 0 {
+        return None;
+    }
+    let known = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+    let group: String = group.chars().take(QUOTED_CHARS).collect();
+    let sentence = match known {
+        ErrorCode::UnknownMemberId => {
+            format!("group {group} has members: only they can commit until they are gone")
+        }
+        ErrorCode::InvalidGroupId => format!("{group:?} cannot be the name of a group"),
+        ErrorCode::OffsetMetadataTooLarge => {
+            "the metadata are longer than offset.metadata.max.bytes".to_owned()
+        }
+        ErrorCode::CoordinatorLoadInProgress => {
+            format!("the coordinator of group {group} is still reading its log")
+        }
+        _ => String::new(),
+    };
+    Some(kafka_error(known, sentence))
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::grpc::v1::AssignedTopic;
+
+    use protocol::grpc::v1::relay_client::RelayClient;
+    use tonic::transport::Channel;
+
+    use super::*;
+    use crate::relay::lasts;
+
+    fn code<T>(outcome: Result<T, KafkaError>) -> ErrorCode {
+        outcome.map_or_else(|error| code_of(&error), |_| ErrorCode::None)
+    }
+
+    #[test]
+    fn a_name_that_is_answered_for_each_partition_is_a_topics() {
+        let long = "t".repeat(1 << 20);
+        let asked = |topic: &str, partitions: i32| CommittedRequest {
+            group_id: "g".to_owned(),
+            topics: vec![AssignedTopic {
+                topic: topic.to_owned(),
+                partitions: (0..partitions).collect(),
+            }],
+        };
+        assert_eq!(code(check_committed(&asked("t", 10_000))), ErrorCode::None);
+        assert_eq!(
+            code(check_committed(&asked("t", 10_001))),
+            ErrorCode::InvalidRequest
+        );
+        let refused = check_committed(&asked(&long, 3)).expect_err("too long");
+        assert_eq!(code_of(&refused), ErrorCode::InvalidTopicException);
+        assert!(refused.message.len() < 200, "it is not quoted");
+        assert_eq!(
+            code(check_committed(&asked("", 1))),
+            ErrorCode::InvalidTopicException
+        );
+    }
+
+    #[test]
+    fn a_commit_that_may_have_been_done_is_not_said_to_be_undone() {
+        let response = |codes: &[ErrorCode]| CommitResponse {
+            offsets: codes
+                .iter()
+                .map(|&code| CommitResult {
+                    error: (code != ErrorCode::None).then(|| kafka_error(code, "")),
+                    ..CommitResult::default()
+                })
+                .collect(),
+        };
+        let codes = |response: CommitResponse| -> Vec<ErrorCode> {
+            let results = response.offsets.iter();
+            results
+                .map(|result| result.error.as_ref().map_or(ErrorCode::None, code_of))
+                .collect()
+        };
+        assert!(leaves_doubt(&Err(Status::unavailable("connection reset"))));
+        for (code, doubt) in [
+            (ErrorCode::None, false),
+            (ErrorCode::UnknownMemberId, false),
+            (ErrorCode::CoordinatorLoadInProgress, false),
+            (ErrorCode::CoordinatorNotAvailable, true),
+            (ErrorCode::NotCoordinator, true),
+        ] {
+            assert_eq!(leaves_doubt(&Ok(Ok(response(&[code])))), doubt, "{code:?}");
+            assert!(!leaves_doubt(&Ok(Err(kafka_error(code, "")))), "{code:?}");
+        }
+        let last = response(&[
+            ErrorCode::None,
+            ErrorCode::UnknownTopicOrPartition,
+            ErrorCode::UnknownMemberId,
+            ErrorCode::CoordinatorLoadInProgress,
+        ]);
+        let expected = [
+            ErrorCode::None,
+            ErrorCode::UnknownTopicOrPartition,
+            ErrorCode::RequestTimedOut,
+            ErrorCode::RequestTimedOut,
+        ];
+        assert_eq!(codes(doubted(Ok(last)).expect("a response")), expected);
+        for (said, told) in [
+            (ErrorCode::CoordinatorNotAvailable, ErrorCode::RequestTimedOut),
+            (ErrorCode::InvalidGroupId, ErrorCode::InvalidGroupId),
+        ] {
+            assert_eq!(code(doubted(Err(kafka_error(said, "")))), told);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_commit_that_reached_nobody_was_not_done() {
+        // The port is bound but not listening.
+        let silent = tokio::net::TcpSocket::new_v4().expect("a socket");
+        silent
+            .bind("127.0.0.1:0".parse().expect("an address"))
+            .expect("a port");
+        let address = silent.local_addr().expect("an address");
+        let endpoint = Channel::from_shared(format!("http://{address}")).expect("an address");
+        let mut peer = RelayClient::new(endpoint.connect_lazy());
+        let status = peer.commit(RelayCommitRequest::default()).await;
+        let status = status.expect_err("nobody is there");
+        assert!(!lasts(&status), "{status:?}");
+        assert!(!leaves_doubt(&Err(status)));
+        assert!(!leaves_doubt(&Err(Status::unimplemented("an older broker"))));
+        // The oversized message may have been the response.
+        assert!(leaves_doubt(&Err(Status::out_of_range("too large"))));
+    }
+
+    #[test]
+    fn a_commit_is_as_bounded() {
+        let commit = |topic: &str, offsets| CommitRequest {
+            group_id: "g".to_owned(),
+            offsets: vec![
+                OffsetToCommit {
+                    topic: topic.to_owned(),
+                    ..OffsetToCommit::default()
+                };
+                offsets
+            ],
+        };
+        assert_eq!(code(check_commit(&commit("t", 10_000))), ErrorCode::None);
+        assert_eq!(
+            code(check_commit(&commit("t", 10_001))),
+            ErrorCode::InvalidRequest
+        );
+        let refused = code(check_commit(&commit("no name", 1)));
+        assert_eq!(refused, ErrorCode::InvalidTopicException);
+        let told = error_of(ErrorCode::UnknownMemberId.code(), &"g".repeat(LONGEST_STRING));
+        assert!(told.is_some_and(|error| error.message.len() < 300));
+    }
+}

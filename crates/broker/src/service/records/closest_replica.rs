@@ -1,0 +1,67 @@
+//! Selects the replica that a consumer fetches from (KIP-392). The rack-aware selector prefers the consumer's rack.
+
+use metadata::{ClusterImage, Topic};
+use protocol::{BrokerId, Offset, PartitionIndex};
+use replication::Partition;
+
+use crate::config::ReplicaSelector;
+use crate::partitions::read::ReadFrom;
+use crate::service::Service;
+use crate::service::access::Grant;
+
+impl Service {
+    /// Selects where a consumer reads a partition. `replica` is the local replica, and `reader` is the consumer's rack
+    /// and fetch offset.
+    ///
+    /// Only the leader redirects consumers, because it knows the ISR. A follower serves fetches only while it is
+    /// connected to its leader. Otherwise consumers would wait for records that other replicas already have.
+    pub(in crate::service) fn read_from(
+        &self,
+        grant: Grant,
+        image: &ClusterImage,
+        topic: &Topic,
+        partition: PartitionIndex,
+        replica: &Partition,
+        reader: Option<(&str, Offset)>,
+    ) -> ReadFrom {
+        let broker = self.broker(grant);
+        let Some((rack, from)) =
+            reader.filter(|_| broker.config.replica_selector == ReplicaSelector::RackAware)
+        else {
+            return ReadFrom::Leader;
+        };
+        let leader = topic
+            .partitions
+            .get(&partition)
+            .and_then(|partition| partition.leader);
+        let me = self.broker_id();
+        if leader != Some(me) {
+            let follows = leader.is_some_and(|leader| broker.lost_leaders.lost_since(leader).is_none());
+            return if follows {
+                ReadFrom::AnyReplica
+            } else {
+                ReadFrom::Leader
+            };
+        }
+        if rack.is_empty() || broker.config.rack.as_deref() == Some(rack) {
+            return ReadFrom::Leader;
+        }
+        let near = |id: BrokerId| {
+            let broker = image.brokers.get(&id);
+            let listener = self.listener();
+            broker.is_some_and(|broker| {
+                let is_reached = broker
+                    .endpoints
+                    .iter()
+                    .any(|endpoint| endpoint.listener == listener);
+                broker.is_eligible() && is_reached && broker.rack.as_deref() == Some(rack)
+            })
+        };
+        let followers = replica.readable_followers(from).into_iter();
+        // Pick the highest end offset. Break ties by broker id, so that a consumer stays on one replica.
+        let closest = followers
+            .filter(|(id, _)| near(*id))
+            .max_by_key(|&(id, end)| (end, std::cmp::Reverse(id)));
+        closest.map_or(ReadFrom::Leader, |(id, _)| ReadFrom::Elsewhere(id))
+    }
+}

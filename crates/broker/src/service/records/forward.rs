@@ -1,0 +1,74 @@
+//! Forwards appends and reads to partition leaders, for clients that do not route requests themselves.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use metadata::ClusterImage;
+use metadata::configs::TopicSettings;
+use protocol::{BrokerId, ErrorCode, TopicName, TopicPartition};
+use replication::{Acks, FetchedRecords};
+use security::quota::QuotaKey;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::partitions::append::AppendError;
+use crate::partitions::read::Limits;
+use crate::partitions::validation::Validator;
+use crate::relay::{Appended, PartitionRead, Relay};
+use crate::service::Service;
+use crate::service::access::Grant;
+
+impl Service {
+    /// Appends one batch on `leader`. The caller must already be authorized for the topic. See [`Relay::append`].
+    pub(crate) async fn append_at(
+        &self,
+        grant: Grant,
+        leader: BrokerId,
+        tp: TopicPartition,
+        batch: Bytes,
+        acks: Acks,
+        deadline: Instant,
+    ) -> Result<Appended, AppendError> {
+        let relay = Relay::new(Arc::clone(self.broker(grant)));
+        relay.append(leader, tp, batch, acks, deadline).await
+    }
+
+    /// Reads from `leader` and returns one result per read, in order. The bytes count against the caller's quota.
+    pub(crate) async fn read_at(
+        &self,
+        grant: Grant,
+        leader: BrokerId,
+        reads: &[PartitionRead],
+        limits: Limits,
+    ) -> Vec<Result<FetchedRecords, ErrorCode>> {
+        let relay = Relay::new(Arc::clone(self.broker(grant)));
+        let found = relay.read(leader, reads, limits).await;
+        let bytes = found.iter().flatten().map(|found| found.records.len()).sum();
+        self.charge_quota(QuotaKey::ConsumerByteRate, bytes);
+        found
+    }
+
+    /// Subscribes to metadata images, for streams that re-evaluate their state on each change.
+    pub(crate) fn images(&self) -> watch::Receiver<Arc<ClusterImage>> {
+        self.broker(Grant::FREE).images.subscribe()
+    }
+
+    /// The effective configuration of a topic.
+    pub(crate) fn topic_settings(&self, topic: &TopicName) -> TopicSettings {
+        TopicSettings::resolve(
+            &self.image(),
+            topic,
+            &self.broker(Grant::FREE).config.node_defaults,
+        )
+    }
+
+    /// The timestamp for records that have none, in milliseconds since the Unix epoch.
+    pub(crate) fn stamp_ms(&self) -> i64 {
+        self.broker(Grant::FREE).clock.stamp_ms()
+    }
+
+    /// The record validator, which has a thread pool for expensive work.
+    pub(crate) fn validator(&self) -> &Validator {
+        &self.broker(Grant::FREE).appender.validator
+    }
+}

@@ -1,0 +1,254 @@
+//! Looks up partition offsets (earliest, latest or by timestamp) at the partitions' leaders.
+
+mod first_record;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use metadata::ClusterImage;
+use protocol::grpc::v1::offset_query::At;
+use protocol::grpc::v1::{AdminListOffsetsRequest, OffsetAnswer, OffsetQuery};
+use protocol::{BrokerId, ErrorCode, Offset, PartitionIndex, TopicPartition};
+use replication::{Isolation, PartitionReadError};
+use security::acl::Operation;
+use tokio::time::{Instant, timeout_at};
+use tonic::Status;
+
+use crate::context::BrokerContext;
+use crate::relay::{code_of, kafka_error};
+use crate::service::access::Grant;
+use crate::service::{ForwardingPolicy, Service};
+use first_record::first_record;
+
+/// The overall timeout, including retries.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The timeout for one request to a leader. It is shorter than the overall timeout, because a hung leader may be
+/// replaced in the meantime.
+const ATTEMPT: Duration = Duration::from_secs(3);
+/// The delay before retrying after a leader change.
+const PAUSE: Duration = Duration::from_millis(100);
+
+impl Service {
+    /// Authorizes each query and runs it at its partition's leader.
+    pub(crate) async fn find_offsets(
+        &self,
+        queries: Vec<OffsetQuery>,
+        reach: ForwardingPolicy,
+    ) -> Vec<OffsetAnswer> {
+        let view = self.view();
+        let refused: Vec<Option<ErrorCode>> = queries
+            .iter()
+            .map(|query| view.authorize_topic(&query.topic, Operation::Describe).err())
+            .collect();
+        let asked = queries.iter().zip(&refused);
+        let asked = asked.filter(|(_, refused)| refused.is_none());
+        let asked = asked.map(|(query, _)| query.clone()).collect();
+        let found = Leaders(self.broker(Grant::FREE)).find_offsets(asked, reach).await;
+        let mut found = found.into_iter();
+        let answers = queries
+            .iter()
+            .zip(refused)
+            .filter_map(|(query, refused)| match refused {
+                Some(code) => Some(failed(query, code, "not authorized")),
+                None => found.next(),
+            });
+        answers.collect()
+    }
+}
+
+/// Sends offset queries to partition leaders.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Leaders<'a>(pub(crate) &'a BrokerContext);
+
+impl Leaders<'_> {
+    /// Runs each query at its partition's leader, with retries.
+    pub(crate) async fn find_offsets(
+        self,
+        queries: Vec<OffsetQuery>,
+        reach: ForwardingPolicy,
+    ) -> Vec<OffsetAnswer> {
+        let deadline = Instant::now() + PATIENCE;
+        let mut answers = vec![None; queries.len()];
+        loop {
+            self.ask_leaders(&queries, &mut answers, reach, deadline).await;
+            let unsettled = |answer: &Option<OffsetAnswer>| answer.as_ref().is_none_or(asks_again);
+            if reach == ForwardingPolicy::Here || Instant::now() >= deadline || !answers.iter().any(unsettled)
+            {
+                break;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        answers
+            .into_iter()
+            .zip(&queries)
+            .map(|(answer, query)| {
+                answer.unwrap_or_else(|| failed(query, ErrorCode::LeaderNotAvailable, "nobody answered"))
+            })
+            .collect()
+    }
+
+    /// Makes one attempt at each query that has no final result yet.
+    async fn ask_leaders(
+        &self,
+        queries: &[OffsetQuery],
+        answers: &mut [Option<OffsetAnswer>],
+        reach: ForwardingPolicy,
+        deadline: Instant,
+    ) {
+        let until = deadline.min(Instant::now() + ATTEMPT);
+        let image = self.0.images.current();
+        let me = self.0.config.node_id;
+        let mut elsewhere: BTreeMap<BrokerId, Vec<usize>> = BTreeMap::new();
+        for (at, query) in queries.iter().enumerate() {
+            if answers[at].as_ref().is_some_and(|answer| !asks_again(answer)) {
+                continue;
+            }
+            answers[at] = Some(match leader(&image, query) {
+                Ok((tp, leader)) if leader == me => self.find_here(tp, query).await,
+                Ok(_) if reach == ForwardingPolicy::Here => failed(
+                    query,
+                    ErrorCode::NotLeaderOrFollower,
+                    "this broker does not lead it",
+                ),
+                Ok((_, leader)) => {
+                    elsewhere.entry(leader).or_default().push(at);
+                    continue;
+                }
+                Err((code, why)) => failed(query, code, why),
+            });
+        }
+        let asked = elsewhere.into_iter().map(|(leader, positions)| async move {
+            let queries: Vec<OffsetQuery> = positions.iter().map(|&at| queries[at].clone()).collect();
+            let replies = self.ask_peer(leader, queries, until).await;
+            positions.into_iter().zip(replies)
+        });
+        for replies in futures::future::join_all(asked).await {
+            for (at, reply) in replies {
+                answers[at] = Some(reply);
+            }
+        }
+    }
+
+    async fn ask_peer(
+        &self,
+        leader: BrokerId,
+        queries: Vec<OffsetQuery>,
+        until: Instant,
+    ) -> Vec<OffsetAnswer> {
+        let request = AdminListOffsetsRequest {
+            queries: queries.clone(),
+        };
+        let call = async {
+            let mut peer = self.0.peers.admin(leader, ATTEMPT).await?;
+            peer.admin_list_offsets(request).await
+        };
+        let reply = timeout_at(until, call).await;
+        let silent = |_| {
+            let why = format!("broker {leader}, which leads the partition, does not answer");
+            Err(Status::deadline_exceeded(why))
+        };
+        match reply.unwrap_or_else(silent) {
+            Ok(reply) if reply.get_ref().answers.len() == queries.len() => {
+                let answers = reply.into_inner().answers.into_iter().zip(&queries);
+                answers
+                    .map(|(answer, query)| retriable_if_unknown(answer, query))
+                    .collect()
+            }
+            Ok(_) => all_failed(&queries, "it answered something else"),
+            Err(status) => all_failed(&queries, status.message()),
+        }
+    }
+
+    async fn find_here(&self, tp: TopicPartition, query: &OffsetQuery) -> OffsetAnswer {
+        match self.position(tp, query).await {
+            Ok(offset) => OffsetAnswer {
+                topic: query.topic.clone(),
+                partition: query.partition,
+                offset,
+                error: None,
+            },
+            Err(code) => failed(query, code, "the leader cannot say now"),
+        }
+    }
+
+    async fn position(&self, tp: TopicPartition, query: &OffsetQuery) -> Result<Option<i64>, ErrorCode> {
+        let replica = self.0.replicas.partition(tp)?;
+        let isolation = if query.read_committed {
+            Isolation::ReadCommitted
+        } else {
+            Isolation::ReadUncommitted
+        };
+        let offset = match query.at {
+            Some(At::Earliest(_)) => match query.first_record_from {
+                Some(from) => first_record(&replica, Offset(from)).await.map(Some),
+                None => replica.earliest(None).map(|(offset, _)| Some(offset)),
+            },
+            Some(At::Latest(_)) | None => replica.latest(None, isolation).map(|(offset, _)| Some(offset)),
+            Some(At::TimestampMs(time)) => replica
+                .offset_for_timestamp(time, None, isolation)
+                .await
+                .map(|found| found.map(|found| found.offset)),
+        };
+        Ok(offset.map_err(PartitionReadError::code)?.map(Offset::get))
+    }
+}
+
+/// The queried partition and its leader.
+fn leader(
+    image: &ClusterImage,
+    query: &OffsetQuery,
+) -> Result<(TopicPartition, BrokerId), (ErrorCode, &'static str)> {
+    let topic = image
+        .topic(&query.topic)
+        .ok_or((ErrorCode::UnknownTopicOrPartition, "there is no such topic"))?;
+    let index = PartitionIndex(query.partition);
+    let partition = topic.partitions.get(&index).ok_or((
+        ErrorCode::UnknownTopicOrPartition,
+        "the topic has no such partition",
+    ))?;
+    let leader = partition
+        .leader
+        .ok_or((ErrorCode::LeaderNotAvailable, "nobody leads the partition"))?;
+    Ok((TopicPartition::new(topic.id, index), leader))
+}
+
+/// This broker knows the partition, so a leader that does not may only lag. If the topic was deleted, this broker's own
+/// image will say so.
+fn retriable_if_unknown(answer: OffsetAnswer, query: &OffsetQuery) -> OffsetAnswer {
+    match answer.error.as_ref().map(code_of) {
+        Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => failed(
+            query,
+            ErrorCode::LeaderNotAvailable,
+            "the leader does not know the partition yet",
+        ),
+        _ => answer,
+    }
+}
+
+/// Whether the result is a retriable error.
+fn asks_again(answer: &OffsetAnswer) -> bool {
+    let code = answer.error.as_ref().map_or(0, |error| error.code);
+    [
+        ErrorCode::LeaderNotAvailable,
+        ErrorCode::NotLeaderOrFollower,
+        ErrorCode::OffsetNotAvailable,
+    ]
+    .iter()
+    .any(|again| i32::from(again.code()) == code)
+}
+
+fn failed(query: &OffsetQuery, code: ErrorCode, why: &str) -> OffsetAnswer {
+    OffsetAnswer {
+        topic: query.topic.clone(),
+        partition: query.partition,
+        offset: None,
+        error: Some(kafka_error(code, why)),
+    }
+}
+
+fn all_failed(queries: &[OffsetQuery], why: &str) -> Vec<OffsetAnswer> {
+    queries
+        .iter()
+        .map(|query| failed(query, ErrorCode::LeaderNotAvailable, why))
+        .collect()
+}

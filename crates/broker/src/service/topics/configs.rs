@@ -1,0 +1,43 @@
+//! The effective configuration of a topic, broker or group.
+
+use metadata::ConfigResource;
+use metadata::configs::{self, DescribedConfig};
+use protocol::{BrokerId, ErrorCode, TopicName};
+use security::acl::Operation;
+
+use crate::service::Service;
+
+/// Why this broker cannot describe a resource's configuration.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum NotDescribed {
+    #[error("topic {0} does not exist")]
+    NoSuchTopic(TopicName),
+    #[error("not authorized")]
+    Refused(ErrorCode),
+    /// Only that broker knows its static configuration.
+    #[error("this is broker {me}: ask broker {owner} for its own configuration")]
+    OfAnother { me: BrokerId, owner: BrokerId },
+}
+
+impl Service {
+    /// A resource's effective configuration, from this broker's image and static configuration.
+    pub(crate) fn describe_configs(
+        &self,
+        resource: &ConfigResource,
+    ) -> Result<Vec<DescribedConfig>, NotDescribed> {
+        let grant = self.authorize_configs(Operation::DescribeConfigs, resource);
+        let grant = grant.map_err(NotDescribed::Refused)?;
+        let (image, me) = (self.image(), self.broker_id());
+        match resource {
+            ConfigResource::Topic(name) if image.topic(name.as_str()).is_none() => {
+                Err(NotDescribed::NoSuchTopic(name.clone()))
+            }
+            &ConfigResource::Broker(owner) if owner != me => Err(NotDescribed::OfAnother { me, owner }),
+            _ => Ok(configs::describe(
+                &image,
+                resource,
+                &self.broker(grant).config.node_defaults,
+            )),
+        }
+    }
+}

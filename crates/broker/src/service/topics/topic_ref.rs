@@ -1,0 +1,32 @@
+//! A request's reference to a topic, by name or id.
+
+use std::sync::Arc;
+
+use metadata::{ClusterImage, Topic};
+use protocol::{ErrorCode, TopicId, TopicName};
+
+/// How the client named the topic.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum TopicRef {
+    /// By name, which may be invalid.
+    Name(String),
+    /// By id, which may be zero.
+    Id(TopicId),
+}
+
+impl TopicRef {
+    /// Looks up the topic without authorization. An unknown topic gives the same error as in Kafka.
+    pub(in crate::service) fn look_up<'a>(
+        &self,
+        image: &'a ClusterImage,
+    ) -> Result<&'a Arc<Topic>, ErrorCode> {
+        match self {
+            // An invalid name is treated as an unknown topic.
+            Self::Name(name) => TopicName::new(name)
+                .ok()
+                .and_then(|name| image.topic(name.as_str()))
+                .ok_or(ErrorCode::UnknownTopicOrPartition),
+            Self::Id(id) => image.topics.get(id).ok_or(ErrorCode::UnknownTopicId),
+        }
+    }
+}

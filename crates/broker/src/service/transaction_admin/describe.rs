@@ -1,0 +1,101 @@
+//! Describes a transactional id by asking its coordinator.
+
+use coordinator::transaction::TransactionView;
+use protocol::grpc::v1::{
+    AssignedTopic, DescribeTransactionRequest, DescribeTransactionResponse, KafkaError,
+};
+use protocol::{BrokerId, ErrorCode, TRANSACTION_STATE};
+use tokio::time::{Instant, sleep};
+use tonic::Response;
+
+use super::{ANSWER, EveryTransaction, PATIENCE, PAUSE, asks_again, sentence};
+use crate::coordinators::transaction_located_in;
+use crate::relay::kafka_error;
+use crate::service::ForwardingPolicy;
+
+impl EveryTransaction<'_> {
+    /// Describes the id at its coordinator. With [`ForwardingPolicy::Here`], this fails unless this broker is the
+    /// coordinator.
+    pub(crate) async fn describe(
+        self,
+        transactional_id: &str,
+        reach: ForwardingPolicy,
+    ) -> DescribeTransactionResponse {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            match self.describe_once(transactional_id, reach).await {
+                Err(error)
+                    if reach == ForwardingPolicy::Cluster
+                        && asks_again(&error)
+                        && Instant::now() < deadline =>
+                {
+                    sleep(PAUSE).await;
+                }
+                Err(error) => {
+                    return DescribeTransactionResponse {
+                        error: Some(error),
+                        ..DescribeTransactionResponse::default()
+                    };
+                }
+                Ok(described) => return described,
+            }
+        }
+    }
+
+    async fn describe_once(
+        self,
+        transactional_id: &str,
+        reach: ForwardingPolicy,
+    ) -> Result<DescribeTransactionResponse, KafkaError> {
+        let coordinator = self.coordinator_of_transaction(transactional_id)?;
+        if coordinator == self.0.config.node_id {
+            let described = self.0.transactions.describe(transactional_id).await;
+            return described
+                .map(|view| to_wire(coordinator, &view))
+                .map_err(|error| sentence(error, transactional_id));
+        }
+        if reach == ForwardingPolicy::Here {
+            return Err(sentence(ErrorCode::NotCoordinator, transactional_id));
+        }
+        let request = DescribeTransactionRequest {
+            transactional_id: transactional_id.to_owned(),
+        };
+        let reply = match self.0.peers.admin(coordinator, ANSWER).await {
+            Ok(mut peer) => peer.describe_transaction(request).await.map(Response::into_inner),
+            Err(status) => Err(status),
+        };
+        let described =
+            reply.map_err(|status| kafka_error(ErrorCode::CoordinatorNotAvailable, status.message()))?;
+        match described.error {
+            Some(error) if error.code != 0 => Err(error),
+            _ => Ok(described),
+        }
+    }
+
+    /// The id's coordinator. No transactional id exists until `__transaction_state` does.
+    pub(super) fn coordinator_of_transaction(self, transactional_id: &str) -> Result<BrokerId, KafkaError> {
+        let image = self.0.images.current();
+        if image.topic(TRANSACTION_STATE).is_none() {
+            return Err(sentence(ErrorCode::TransactionalIdNotFound, transactional_id));
+        }
+        transaction_located_in(&image, transactional_id).map_err(|(code, why)| kafka_error(code, why))
+    }
+}
+
+fn to_wire(coordinator: BrokerId, view: &TransactionView) -> DescribeTransactionResponse {
+    let partitions = view.partitions.topics().map(|(topic, partitions)| AssignedTopic {
+        topic: topic.to_string(),
+        partitions: partitions.iter().map(|partition| partition.get()).collect(),
+    });
+    DescribeTransactionResponse {
+        error: None,
+        transactional_id: view.transactional_id.to_string(),
+        coordinator: coordinator.get(),
+        producer_id: view.producer.id.get(),
+        producer_epoch: view.producer.epoch.0.into(),
+        state: view.status.name().to_owned(),
+        timeout_ms: view.timeout_ms,
+        started_ms: view.started_ms,
+        partitions: partitions.collect(),
+    }
+}

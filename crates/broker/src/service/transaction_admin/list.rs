@@ -1,0 +1,283 @@
+//! Lists the cluster's transactional ids by querying every broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coordinator::transaction::{ListFilter, Status as TransactionStatus};
+use protocol::grpc::v1::{ListTransactionsRequest, ListTransactionsResponse, TransactionSummary};
+use protocol::{BrokerId, ProducerId, TRANSACTION_STATE};
+use tokio::time::{Instant, sleep};
+use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::{Request, Response, Status};
+
+use super::{ANSWER, EveryTransaction, PATIENCE, PAUSE, coordinators};
+use crate::control_plane::controller_client::MetadataUnconfirmed;
+use crate::control_plane::session::ImageStore;
+use crate::coordinators::transactions_served;
+use crate::service::ForwardingPolicy;
+
+/// The header by which a broker passes [`Confirmation::Heartbeats`] on to another. Older brokers ignore it.
+const HEARTBEATS_SUFFICE: &str = "ottla-heartbeats-suffice";
+
+/// How brokers make sure that they know the current coordinators before they call a list complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Confirmation {
+    /// By the controller, for callers that act on a transaction's absence.
+    Controller,
+    /// By recent heartbeat responses, and by the controller only in doubt. For lists that are only displayed.
+    Heartbeats,
+}
+
+impl Confirmation {
+    /// The confirmation that the request's sender requires.
+    pub(crate) fn of_request(reach: ForwardingPolicy, headers: &MetadataMap) -> Self {
+        if reach == ForwardingPolicy::Here && !headers.contains_key(HEARTBEATS_SUFFICE) {
+            Self::Controller
+        } else {
+            Self::Heartbeats
+        }
+    }
+
+    fn pass_on<T>(self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if self == Self::Heartbeats {
+            request
+                .metadata_mut()
+                .insert(HEARTBEATS_SUFFICE, MetadataValue::from_static("1"));
+        }
+        request
+    }
+
+    fn needs_controller(self, images: &ImageStore) -> bool {
+        self == Self::Controller
+            || !images.is_in_contact()
+            || coordinators(&images.current()) != coordinators(&images.received())
+    }
+}
+
+impl EveryTransaction<'_> {
+    /// Lists the transactions that match the filters. Fails if a filter names an unknown state.
+    pub(crate) async fn list(
+        self,
+        request: ListTransactionsRequest,
+        reach: ForwardingPolicy,
+        confirmation: Confirmation,
+    ) -> Result<ListTransactionsResponse, Status> {
+        let filter = filter(&request)?;
+        if reach == ForwardingPolicy::Here {
+            return Ok(self.list_transactions_here(filter, confirmation).await);
+        }
+        if transactions_served(&self.0.images.current()).is_err() {
+            let why = "this cluster has no transactions before `ottla features upgrade`";
+            return Err(Status::failed_precondition(why));
+        }
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let image = self.0.images.current();
+            let asked = image
+                .live_brokers()
+                .map(|broker| self.list_transactions_of(broker.id, request.clone(), confirmation));
+            let answers = futures::future::join_all(asked).await;
+            let asked_of = coordinators(&image);
+            let mut all = merged(answers);
+            let without = asked_of.iter().filter(|(_, leader, _)| leader.is_none()).count();
+            if without > 0 {
+                all.unavailable.push(format!(
+                    "{without} of {} partitions of {TRANSACTION_STATE} have no leader, and their transactions no \
+                     coordinator",
+                    asked_of.len()
+                ));
+            }
+            // A lagging image may not contain the current coordinator.
+            if let Err(error) = self.confirm_coordinators(confirmation).await {
+                all.unavailable
+                    .push(format!("broker {}: {error}", self.0.config.node_id));
+            }
+            if coordinators(&self.0.images.current()) != asked_of {
+                let moved = "coordinators have changed while they were asked";
+                all.unavailable.push(moved.to_owned());
+            }
+            if all.unavailable.is_empty() || Instant::now() >= deadline {
+                all.unavailable.sort();
+                all.unavailable.dedup();
+                return Ok(all);
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn confirm_coordinators(self, confirmation: Confirmation) -> Result<(), MetadataUnconfirmed> {
+        if confirmation.needs_controller(&self.0.images) {
+            self.0.controller.current_image().await?;
+        }
+        Ok(())
+    }
+
+    async fn list_transactions_of(
+        self,
+        id: BrokerId,
+        request: ListTransactionsRequest,
+        confirmation: Confirmation,
+    ) -> ListTransactionsResponse {
+        let reply = if id == self.0.config.node_id {
+            self.list_all_here(&request, confirmation).await
+        } else {
+            match self.0.peers.admin(id, ANSWER).await {
+                Ok(mut peer) => {
+                    let reply = peer.list_transactions(confirmation.pass_on(request)).await;
+                    reply.map(Response::into_inner)
+                }
+                Err(status) => Err(status),
+            }
+        };
+        reply.unwrap_or_else(|status| ListTransactionsResponse {
+            unavailable: vec![format!("broker {id}: {}", status.message())],
+            ..ListTransactionsResponse::default()
+        })
+    }
+
+    async fn list_all_here(
+        self,
+        request: &ListTransactionsRequest,
+        confirmation: Confirmation,
+    ) -> Result<ListTransactionsResponse, Status> {
+        Ok(self.list_transactions_here(filter(request)?, confirmation).await)
+    }
+
+    async fn list_transactions_here(
+        self,
+        filter: ListFilter,
+        confirmation: Confirmation,
+    ) -> ListTransactionsResponse {
+        let me = self.0.config.node_id;
+        // An unlisted transaction counts as hanging, so this broker must know every shard that is assigned to it.
+        let lag = self.confirm_coordinators(confirmation).await.err();
+        match self.0.transactions.list(filter).await {
+            Ok(listed) => ListTransactionsResponse {
+                transactions: listed
+                    .into_iter()
+                    .map(|listed| TransactionSummary {
+                        transactional_id: listed.transactional_id.to_string(),
+                        coordinator: me.get(),
+                        producer_id: listed.producer_id.get(),
+                        state: listed.status.name().to_owned(),
+                    })
+                    .collect(),
+                unavailable: lag.iter().map(|error| format!("broker {me}: {error}")).collect(),
+            },
+            Err(error) => ListTransactionsResponse {
+                unavailable: vec![format!("broker {me}: {error}")],
+                ..ListTransactionsResponse::default()
+            },
+        }
+    }
+}
+
+/// Merges responses, sorted and deduplicated by id. An id appears twice if its coordinator moved between two responses.
+fn merged(answers: Vec<ListTransactionsResponse>) -> ListTransactionsResponse {
+    let mut transactions = BTreeMap::new();
+    let mut unavailable = Vec::new();
+    for answer in answers {
+        unavailable.extend(answer.unavailable);
+        for transaction in answer.transactions {
+            transactions.insert(transaction.transactional_id.clone(), transaction);
+        }
+    }
+    ListTransactionsResponse {
+        transactions: transactions.into_values().collect(),
+        unavailable,
+    }
+}
+
+/// Builds the filter. Unknown states are rejected, because a typo would otherwise return an empty list.
+fn filter(request: &ListTransactionsRequest) -> Result<ListFilter, Status> {
+    let status = |name: &String| {
+        let known = TransactionStatus::ALL.into_iter();
+        let mut fits = known.filter(|status| status.name().eq_ignore_ascii_case(name.trim()));
+        fits.next().ok_or_else(|| {
+            let known = TransactionStatus::ALL.map(TransactionStatus::name).join(", ");
+            Status::invalid_argument(format!(
+                "{name:?} is no state of a transaction; there are {known}"
+            ))
+        })
+    };
+    let statuses: BTreeSet<_> = request.states.iter().map(status).collect::<Result<_, _>>()?;
+    Ok(ListFilter {
+        statuses: (!statuses.is_empty()).then_some(statuses),
+        producer_ids: request.producer_ids.iter().map(|&id| ProducerId(id)).collect(),
+        ..ListFilter::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::control_plane::session::SessionTimings;
+    use crate::service::topics::catch_up::tests::image;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_displayed_list_needs_the_controller_only_in_doubt() {
+        let images = ImageStore::new();
+        images.publish(image(1, &[]));
+        assert!(
+            Confirmation::Heartbeats.needs_controller(&images),
+            "no heartbeat yet"
+        );
+        images.note_contact(SessionTimings {
+            heartbeat: Duration::from_secs(1),
+            timeout: Duration::from_secs(60),
+        });
+        assert!(!Confirmation::Heartbeats.needs_controller(&images));
+        assert!(Confirmation::Controller.needs_controller(&images));
+        images.receive(&image(2, &[(TRANSACTION_STATE, 7)]));
+        assert!(
+            Confirmation::Heartbeats.needs_controller(&images),
+            "new coordinators"
+        );
+
+        for confirmation in [Confirmation::Controller, Confirmation::Heartbeats] {
+            let passed_on = confirmation.pass_on(());
+            assert_eq!(
+                Confirmation::of_request(ForwardingPolicy::Here, passed_on.metadata()),
+                confirmation
+            );
+        }
+    }
+
+    #[test]
+    fn a_state_that_there_is_not_is_refused() {
+        let named = |states: &[&str]| {
+            filter(&ListTransactionsRequest {
+                states: states.iter().map(|&state| state.to_owned()).collect(),
+                ..ListTransactionsRequest::default()
+            })
+        };
+        assert_eq!(named(&[]).expect("none").statuses, None);
+        let ongoing = named(&[" ongoing"]).expect("a state").statuses;
+        assert_eq!(ongoing, Some(BTreeSet::from([TransactionStatus::Ongoing])));
+        let refused = named(&["going"]).expect_err("a slip");
+        assert!(refused.message().contains("PrepareCommit"), "{refused}");
+    }
+
+    #[test]
+    fn an_id_that_two_brokers_name_is_listed_once() {
+        let named = |coordinator, ids: &[&str]| ListTransactionsResponse {
+            transactions: ids
+                .iter()
+                .map(|&id| TransactionSummary {
+                    transactional_id: id.to_owned(),
+                    coordinator,
+                    ..TransactionSummary::default()
+                })
+                .collect(),
+            unavailable: Vec::new(),
+        };
+        let all = merged(vec![named(1, &["b", "a"]), named(2, &["b"])]);
+        let listed = all.transactions.iter();
+        let listed: Vec<_> = listed
+            .map(|listed| (listed.transactional_id.as_str(), listed.coordinator))
+            .collect();
+        assert_eq!(listed, [("a", 1), ("b", 2)]);
+    }
+}

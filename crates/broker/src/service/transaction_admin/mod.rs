@@ -1,0 +1,152 @@
+//! Cluster-wide transaction administration: lists, describes and aborts transactions, and finds hanging ones.
+
+mod abort;
+mod describe;
+mod hanging;
+mod list;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::ClusterImage;
+use protocol::grpc::v1::abort_transaction_request::Transaction;
+use protocol::grpc::v1::{
+    AbortTransactionRequest, AbortTransactionResponse, DescribeTransactionResponse,
+    FindHangingTransactionsRequest, FindHangingTransactionsResponse, KafkaError, ListTransactionsRequest,
+    ListTransactionsResponse,
+};
+use protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TRANSACTION_STATE};
+use security::acl::Operation;
+
+use tonic::Status;
+
+pub(crate) use self::list::Confirmation;
+use super::{ForwardingPolicy, Service};
+use crate::context::BrokerContext;
+use crate::relay::kafka_error;
+
+/// How long to retry brokers that are unreachable or still loading their transactions.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout for one request to a broker.
+const ANSWER: Duration = Duration::from_secs(5);
+/// The delay between retries.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Runs transaction operations across all brokers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct EveryTransaction<'a>(pub(crate) &'a Arc<BrokerContext>);
+
+impl Service {
+    /// Lists the transactional ids that match the filters. Fails if a filter names an unknown state.
+    pub(crate) async fn list_every_transaction(
+        &self,
+        request: ListTransactionsRequest,
+        reach: ForwardingPolicy,
+        confirmation: Confirmation,
+    ) -> Result<ListTransactionsResponse, Status> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+        EveryTransaction(self.broker(grant))
+            .list(request, reach, confirmation)
+            .await
+    }
+
+    /// Describes a transactional id at its coordinator.
+    pub(crate) async fn find_transaction(
+        &self,
+        id: &str,
+        reach: ForwardingPolicy,
+    ) -> DescribeTransactionResponse {
+        match self.authorize_transactional_id(Operation::Describe, id) {
+            Ok(grant) => {
+                let mut described = EveryTransaction(self.broker(grant)).describe(id, reach).await;
+                let view = self.view();
+                described
+                    .partitions
+                    .retain(|added| view.may_with_topic(&added.topic, Operation::Describe));
+                described
+            }
+            Err(refused) => DescribeTransactionResponse {
+                error: Some(kafka_error(refused, "not authorized")),
+                ..DescribeTransactionResponse::default()
+            },
+        }
+    }
+
+    /// Finds hanging transactions. With [`ForwardingPolicy::Here`], returns the open transactions in partitions that
+    /// this broker leads, without checking with coordinators.
+    pub(crate) async fn find_hanging_transactions(
+        &self,
+        request: FindHangingTransactionsRequest,
+        reach: ForwardingPolicy,
+    ) -> Result<FindHangingTransactionsResponse, Status> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+        let found = EveryTransaction(self.broker(grant)).find_hanging(request, reach);
+        Ok(found.await)
+    }
+
+    /// Aborts a transaction and waits for completion.
+    pub(crate) async fn abort_transaction(
+        &self,
+        request: AbortTransactionRequest,
+        reach: ForwardingPolicy,
+    ) -> AbortTransactionResponse {
+        let grant = match self.authorize_cluster(Operation::Alter) {
+            Ok(grant) => grant,
+            Err(refused) => {
+                let error = Some(kafka_error(refused, "not authorized"));
+                return AbortTransactionResponse { error };
+            }
+        };
+        let of = match &request.transaction {
+            Some(Transaction::TransactionalId(id)) => id.as_str(),
+            Some(Transaction::Hanging(place)) => place.topic.as_str(),
+            None => "",
+        };
+        self.note_change("abort transaction", [of]);
+        EveryTransaction(self.broker(grant)).abort(request, reach).await
+    }
+}
+
+fn not_allowed(refused: ErrorCode) -> Status {
+    Status::permission_denied(format!("{refused}: not authorized"))
+}
+
+/// The transaction coordinators: the leader and leader epoch of each `__transaction_state` partition.
+fn coordinators(image: &ClusterImage) -> Vec<(PartitionIndex, Option<BrokerId>, LeaderEpoch)> {
+    let topic = image.topic(TRANSACTION_STATE).into_iter();
+    let partitions = topic.flat_map(|topic| &topic.partitions);
+    partitions
+        .map(|(&index, partition)| {
+            // A fenced broker does not count as a leader.
+            let is_live = |id: &BrokerId| image.brokers.get(id).is_some_and(|broker| !broker.fenced);
+            (index, partition.leader.filter(is_live), partition.leader_epoch)
+        })
+        .collect()
+}
+
+/// Adds a readable message to a coordinator's error code.
+fn sentence(error: ErrorCode, transactional_id: &str) -> KafkaError {
+    let why = match error {
+        ErrorCode::TransactionalIdNotFound => format!("there is no transactional id {transactional_id}"),
+        ErrorCode::InvalidRequest => format!("{transactional_id:?} cannot be a transactional id"),
+        ErrorCode::CoordinatorLoadInProgress => {
+            format!("the coordinator of {transactional_id} is still reading its log: try again in a moment")
+        }
+        ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator => {
+            format!("{transactional_id} has no coordinator at the moment: try again")
+        }
+        _ => String::new(),
+    };
+    kafka_error(error, why)
+}
+
+/// Whether the error is a retriable coordinator error.
+fn asks_again(error: &KafkaError) -> bool {
+    [
+        ErrorCode::CoordinatorLoadInProgress,
+        ErrorCode::CoordinatorNotAvailable,
+        ErrorCode::NotCoordinator,
+    ]
+    .iter()
+    .any(|again| i32::from(again.code()) == error.code)
+}

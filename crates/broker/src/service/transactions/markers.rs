@@ -1,0 +1,62 @@
+//! Transaction markers written by a client. Operators use them to end transactions unknown to any coordinator.
+
+use futures::StreamExt;
+use protocol::{ErrorCode, PartitionIndex, TopicPartition};
+use replication::EndTransaction;
+use security::acl::Operation;
+use tokio::time::Instant;
+
+use crate::coordinators::transactions_served;
+use crate::relay::end_all_here;
+use crate::service::access::Grant;
+use crate::service::{Service, TopicRef};
+
+/// A transaction marker for one partition.
+#[derive(Clone, Debug)]
+pub(crate) struct WrittenMarker {
+    pub(crate) topic: TopicRef,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) end: EndTransaction,
+}
+
+impl Service {
+    /// The timestamp for new markers.
+    pub(crate) fn timestamp(&self) -> i64 {
+        self.broker(Grant::FREE).clock.stamp_ms()
+    }
+
+    /// Writes markers to partitions that this broker leads, waiting until `deadline`. Returns one result per marker, in
+    /// order.
+    pub(crate) async fn write_markers(
+        &self,
+        markers: Vec<WrittenMarker>,
+        deadline: Instant,
+    ) -> Vec<Result<(), ErrorCode>> {
+        let image = self.image();
+        // As in Kafka, either permission is sufficient.
+        let allowed = if self.view().may_with_cluster(Operation::ClusterAction) {
+            Ok(Grant::FREE)
+        } else {
+            self.authorize_cluster(Operation::Alter)
+        };
+        let grant = match allowed.and_then(|grant| transactions_served(&image).map(|()| grant)) {
+            Ok(grant) => grant,
+            Err(refused) => return vec![Err(refused); markers.len()],
+        };
+        let mut results = vec![Err(ErrorCode::UnknownTopicOrPartition); markers.len()];
+        let found = markers.into_iter().enumerate().filter_map(|(index, marker)| {
+            let topic = marker.topic.look_up(&image).ok()?;
+            topic.partitions.contains_key(&marker.partition).then(|| {
+                self.note_change("write a marker", [topic.name.as_str()]);
+                let tp = TopicPartition::new(topic.id, marker.partition);
+                (index, (tp, marker.end))
+            })
+        });
+        let (indices, ends): (Vec<usize>, Vec<_>) = found.unzip();
+        let mut ended = end_all_here(self.broker(grant), ends, deadline);
+        while let Some((nth, result)) = ended.next().await {
+            results[indices[nth]] = result;
+        }
+        results
+    }
+}

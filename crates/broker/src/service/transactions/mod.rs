@@ -1,0 +1,146 @@
+//! Producer requests to the transaction coordinator.
+
+pub(crate) mod hanging_monitor;
+pub(crate) mod markers;
+pub(crate) mod offsets;
+pub(crate) mod views;
+
+use coordinator::runtime::placement;
+use coordinator::transaction::{
+    AddPartitions, EndTransaction, InitializeProducer, Partitions, Producer, TransactionReply,
+    TransactionRequest, TransactionalId,
+};
+use protocol::batch::{TransactionEnd, TransactionVersion};
+use protocol::{CONSUMER_OFFSETS, ErrorCode, ProducerId, TopicName};
+use security::acl::Operation;
+
+use super::Service;
+use super::access::Grant;
+use crate::coordinators::transactions_served;
+
+impl Service {
+    /// Allocates a new producer id. The caller needs Write on some topic, or `IdempotentWrite` on the cluster.
+    pub(crate) async fn fresh_producer_id(&self) -> Result<ProducerId, ErrorCode> {
+        let grant = if self.may_with_some_topic(Operation::Write) {
+            Grant::FREE
+        } else {
+            self.authorize_cluster(Operation::IdempotentWrite)?
+        };
+        self.next_producer_id(grant).await
+    }
+
+    async fn next_producer_id(&self, grant: Grant) -> Result<ProducerId, ErrorCode> {
+        self.broker(grant).producer_ids.next().await
+    }
+
+    /// Returns the producer id and epoch for a transactional id. `current` is the client's previous id and epoch
+    /// (KIP-360). Without it, the client fences the previous producer.
+    pub(crate) async fn initialize_producer(
+        &self,
+        transactional_id: TransactionalId,
+        timeout_ms: i32,
+        current: Option<Producer>,
+    ) -> Result<Producer, ErrorCode> {
+        let id = transactional_id.clone();
+        let grant = self.authorize_transactional_id(Operation::Write, id.as_str())?;
+        let initialize = TransactionRequest::Initialize(InitializeProducer {
+            transactional_id,
+            timeout_ms,
+            current,
+            fresh_producer_id: self.next_producer_id(grant).await.ok(),
+        });
+        self.producer_of(&id, initialize).await
+    }
+
+    /// Adds partitions to a producer's transaction. The partitions must exist.
+    pub(crate) async fn add_to_transaction(
+        &self,
+        transactional_id: TransactionalId,
+        producer: Producer,
+        partitions: Partitions,
+    ) -> Result<(), ErrorCode> {
+        let id = transactional_id.clone();
+        let add = TransactionRequest::Add(AddPartitions {
+            transactional_id,
+            producer,
+            partitions,
+            // In V2, partition leaders add partitions instead of the client.
+            version: TransactionVersion::V1,
+        });
+        self.transaction(&id, add).await.map(drop)
+    }
+
+    /// Adds a group's `__consumer_offsets` partition to a transaction, so that the producer can commit offsets for it.
+    pub(crate) async fn add_group_to_transaction(
+        &self,
+        transactional_id: TransactionalId,
+        producer: Producer,
+        group: &str,
+    ) -> Result<(), ErrorCode> {
+        self.authorize_transactional_id(Operation::Write, transactional_id.as_str())?;
+        let grant = self.authorize_group(Operation::Read, group)?;
+        transactions_served(&self.image())?;
+        let image = self
+            .broker(grant)
+            .groups
+            .ensure_topic()
+            .await
+            .map_err(|(error, _)| error)?;
+        let home = placement::home_of(&image, CONSUMER_OFFSETS, group);
+        let home = home.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        let topic = TopicName::new(CONSUMER_OFFSETS).expect("a topic's name");
+        let partitions = Partitions::from_iter([(topic, home)]);
+        self.add_to_transaction(transactional_id, producer, partitions)
+            .await
+    }
+
+    /// Commits or aborts a transaction. Returns the producer id and epoch that the client must use next.
+    pub(crate) async fn end_transaction(
+        &self,
+        transactional_id: TransactionalId,
+        producer: Producer,
+        end: TransactionEnd,
+        version: TransactionVersion,
+    ) -> Result<Producer, ErrorCode> {
+        let grant = self.authorize_transactional_id(Operation::Write, transactional_id.as_str())?;
+        let fresh_producer_id = if version == TransactionVersion::V2 && producer.is_spent() {
+            self.next_producer_id(grant).await.ok()
+        } else {
+            None
+        };
+        let id = transactional_id.clone();
+        let end = TransactionRequest::End(EndTransaction {
+            transactional_id,
+            producer,
+            end,
+            version,
+            fresh_producer_id,
+        });
+        self.producer_of(&id, end).await
+    }
+
+    async fn producer_of(
+        &self,
+        id: &TransactionalId,
+        request: TransactionRequest,
+    ) -> Result<Producer, ErrorCode> {
+        match self.transaction(id, request).await? {
+            TransactionReply::Producer(producer) => Ok(producer),
+            other => {
+                tracing::error!(?other, "the transaction coordinator answered another request");
+                Err(ErrorCode::UnknownServerError)
+            }
+        }
+    }
+
+    /// Authorizes a request and sends it to the local transaction coordinator.
+    async fn transaction(
+        &self,
+        id: &TransactionalId,
+        request: TransactionRequest,
+    ) -> Result<TransactionReply, ErrorCode> {
+        let grant = self.authorize_transactional_id(Operation::Write, id.as_str())?;
+        transactions_served(&self.image())?;
+        self.broker(grant).transactions.ask(id.as_str(), request).await
+    }
+}

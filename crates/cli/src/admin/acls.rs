@@ -1,0 +1,440 @@
+//! `ottla acls`: lists, adds and removes ACLs, and explains authorization decisions.
+
+use std::process::ExitCode;
+
+use anyhow::ensure;
+use protocol::grpc::v1::{
+    AddAclsRequest, AdminAcl, AdminAclFilter, ExplainAccessRequest, ListAclsRequest, RemoveAclsRequest,
+};
+use security::acl::{CLUSTER, Operation, PatternType, Permission, ResourceType};
+
+use super::{Format, Target, answer, check, failure, output::Rows};
+use crate::printable::{eprint_line, print_line};
+
+/// Arguments of `ottla acls`.
+#[derive(Debug, clap::Args)]
+pub struct Acls {
+    #[command(subcommand)]
+    action: Action,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// List ACLs. For a resource, this includes the prefixed and `*` ACLs that match it.
+    #[command(after_help = "Example:\n  ottla acls list --topic orders")]
+    List {
+        #[command(flatten)]
+        resource: Resource,
+        #[command(flatten)]
+        who: Filter,
+    },
+    /// Add ACLs that allow or deny operations.
+    ///
+    /// Once a resource has an ACL, principals without a matching ALLOW are denied.
+    #[command(
+        after_help = "Example:\n  ottla acls add --principal User:alice --operation read --topic orders --group billing"
+    )]
+    Add {
+        /// The principal, such as User:alice. User:* matches every user.
+        #[arg(long = "principal", value_name = "PRINCIPAL", required = true)]
+        principals: Vec<String>,
+        /// The operation: all, read, write, create, delete, alter, describe, describe-configs, alter-configs,
+        /// idempotent-write.
+        #[arg(long = "operation", value_name = "OPERATION", required = true)]
+        operations: Vec<String>,
+        #[command(flatten)]
+        resources: Resources,
+        /// Match only clients at this IP address or in this network, such as 10.0.0.0/8.
+        #[arg(long, default_value = "*")]
+        host: String,
+        /// Add a DENY ACL, which takes precedence over any ALLOW.
+        #[arg(long)]
+        deny: bool,
+    },
+    /// Remove all ACLs that match these filters.
+    #[command(after_help = "Example:\n  ottla acls remove --principal User:alice --topic orders")]
+    Remove {
+        #[command(flatten)]
+        resource: Resource,
+        /// Match ACLs that use the resource name as a prefix.
+        #[arg(long)]
+        prefixed: bool,
+        #[command(flatten)]
+        who: Filter,
+    },
+    /// Show whether a principal may perform an operation, and which ACL decides it.
+    #[command(
+        after_help = "Example:\n  ottla acls explain --principal User:alice --operation write --topic orders"
+    )]
+    Explain {
+        /// The principal, such as User:alice.
+        #[arg(long)]
+        principal: String,
+        /// The operation, such as read or write.
+        #[arg(long)]
+        operation: String,
+        #[command(flatten)]
+        resource: Resource,
+        /// The client's IP address.
+        #[arg(long, default_value = "127.0.0.1")]
+        host: String,
+    },
+}
+
+/// One resource.
+#[derive(Debug, clap::Args)]
+#[group(multiple = false)]
+struct Resource {
+    /// A topic.
+    #[arg(long)]
+    topic: Option<String>,
+    /// A consumer group.
+    #[arg(long)]
+    group: Option<String>,
+    /// A transactional id.
+    #[arg(long)]
+    transactional_id: Option<String>,
+    /// The cluster as a whole.
+    #[arg(long)]
+    cluster: bool,
+}
+
+/// The resources to add ACLs for.
+#[derive(Debug, clap::Args)]
+struct Resources {
+    /// A topic; '*' is every topic.
+    #[arg(long = "topic", value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// A consumer group; '*' is every group.
+    #[arg(long = "group", value_name = "GROUP")]
+    groups: Vec<String>,
+    /// A transactional id; '*' is every one.
+    #[arg(long = "transactional-id", value_name = "ID")]
+    transactional_ids: Vec<String>,
+    /// The cluster as a whole.
+    #[arg(long)]
+    cluster: bool,
+    /// Treat the resource names as prefixes.
+    #[arg(long)]
+    prefixed: bool,
+}
+
+/// The ACL filters other than the resource.
+#[derive(Debug, clap::Args)]
+struct Filter {
+    /// Only for this principal, such as User:alice.
+    #[arg(long)]
+    principal: Option<String>,
+    /// Only for this operation.
+    #[arg(long)]
+    operation: Option<String>,
+    /// Only for this host, exactly as written in the ACL.
+    #[arg(long)]
+    host: Option<String>,
+}
+
+impl Resource {
+    /// The resource's type and name.
+    fn named(self) -> Option<(ResourceType, String)> {
+        let cluster = self.cluster.then(|| CLUSTER.to_owned());
+        [
+            (ResourceType::Topic, self.topic),
+            (ResourceType::Group, self.group),
+            (ResourceType::TransactionalId, self.transactional_id),
+            (ResourceType::Cluster, cluster),
+        ]
+        .into_iter()
+        .find_map(|(resource_type, name)| Some((resource_type, name?)))
+    }
+}
+
+impl Resources {
+    /// The type, pattern type and name of each resource.
+    fn named(self) -> Vec<(ResourceType, PatternType, String)> {
+        let pattern = if self.prefixed {
+            PatternType::Prefixed
+        } else {
+            PatternType::Literal
+        };
+        let of = |resource_type, names: Vec<String>| {
+            let names = names.into_iter();
+            names.map(move |name| (resource_type, pattern, name))
+        };
+        let cluster = self
+            .cluster
+            .then(|| (ResourceType::Cluster, PatternType::Literal, CLUSTER.to_owned()));
+        of(ResourceType::Topic, self.topics)
+            .chain(of(ResourceType::Group, self.groups))
+            .chain(of(ResourceType::TransactionalId, self.transactional_ids))
+            .chain(cluster)
+            .collect()
+    }
+}
+
+impl Filter {
+    /// Builds the request's filter. `pattern` is the pattern type of the resource name.
+    fn wire(self, resource: Resource, pattern: &str) -> AdminAclFilter {
+        let named = resource.named();
+        let (resource_type, resource_name) = named.map_or_else(Default::default, |(resource_type, name)| {
+            (resource_type.to_string(), name)
+        });
+        AdminAclFilter {
+            pattern_type: if resource_name.is_empty() {
+                String::new()
+            } else {
+                pattern.to_owned()
+            },
+            resource_type,
+            resource_name,
+            principal: self.principal.unwrap_or_default(),
+            host: self.host.unwrap_or_default(),
+            operation: self.operation.unwrap_or_default(),
+            permission: String::new(),
+        }
+    }
+}
+
+impl Acls {
+    /// Runs the command and returns its exit code.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        match self.action {
+            Action::List { resource, who } => list(&self.target, who.wire(resource, "MATCH")),
+            Action::Add {
+                principals,
+                operations,
+                resources,
+                host,
+                deny,
+            } => {
+                let permission = if deny { Permission::Deny } else { Permission::Allow };
+                let acls = every_acl(&principals, &operations, &resources.named(), &host, permission);
+                add(&self.target, acls)
+            }
+            Action::Remove {
+                resource,
+                prefixed,
+                who,
+            } => {
+                let pattern = if prefixed {
+                    PatternType::Prefixed
+                } else {
+                    PatternType::Literal
+                };
+                let filter = who.wire(resource, pattern.as_str());
+                ensure!(
+                    filter != AdminAclFilter::default(),
+                    "this would remove every ACL: add a filter such as --principal or --topic"
+                );
+                remove(&self.target, filter)
+            }
+            Action::Explain {
+                principal,
+                operation,
+                resource,
+                host,
+            } => {
+                let named = resource.named();
+                ensure!(
+                    named.is_some(),
+                    "name one of --topic, --group, --transactional-id and --cluster"
+                );
+                let (resource_type, resource_name) = named.unwrap_or((ResourceType::Cluster, String::new()));
+                let request = ExplainAccessRequest {
+                    principal,
+                    host,
+                    operation,
+                    resource_type: resource_type.to_string(),
+                    resource_name,
+                };
+                explain(&self.target, request)
+            }
+        }
+    }
+}
+
+/// One ACL for each principal, operation and resource.
+fn every_acl(
+    principals: &[String],
+    operations: &[String],
+    resources: &[(ResourceType, PatternType, String)],
+    host: &str,
+    permission: Permission,
+) -> Vec<AdminAcl> {
+    let mut acls = Vec::new();
+    for (resource_type, pattern_type, name) in resources {
+        for principal in principals {
+            acls.extend(operations.iter().map(|operation| {
+                AdminAcl {
+                    resource_type: resource_type.to_string(),
+                    pattern_type: pattern_type.to_string(),
+                    resource_name: name.clone(),
+                    principal: principal.clone(),
+                    host: host.to_owned(),
+                    // The broker rejects an unknown operation and lists the valid ones.
+                    operation: Operation::from_text(operation)
+                        .map_or_else(|| operation.clone(), |known| known.to_string()),
+                    permission: permission.to_string(),
+                }
+            }));
+        }
+    }
+    acls
+}
+
+fn list(target: &Target, filter: AdminAclFilter) -> anyhow::Result<ExitCode> {
+    target.run(async |mut client| {
+        let request = ListAclsRequest { filter: Some(filter) };
+        let reply = answer(client.list_acls(request).await)?;
+        check(reply.error.as_ref())?;
+        print(reply.acls, target.output);
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+fn add(target: &Target, acls: Vec<AdminAcl>) -> anyhow::Result<ExitCode> {
+    ensure!(
+        !acls.is_empty(),
+        "no resource given: specify --topic, --group, --transactional-id or --cluster"
+    );
+    target.run(async |mut client| {
+        let request = AddAclsRequest { acls: acls.clone() };
+        let reply = answer(client.add_acls(request).await)?;
+        check(reply.error.as_ref())?;
+        let (mut added, mut code) = (Vec::new(), ExitCode::SUCCESS);
+        for (acl, result) in acls.into_iter().zip(reply.results) {
+            match failure(Some(&result)) {
+                None => added.push(acl),
+                Some(sentence) => {
+                    let (kind, name) = (&acl.resource_type, &acl.resource_name);
+                    eprint_line!("ottla: {} on {kind} {name:?}: {sentence}", acl.operation);
+                    code = ExitCode::FAILURE;
+                }
+            }
+        }
+        if !added.is_empty() {
+            print(added, target.output);
+        }
+        Ok(code)
+    })
+}
+
+fn remove(target: &Target, filter: AdminAclFilter) -> anyhow::Result<ExitCode> {
+    target.run(async |mut client| {
+        let request = RemoveAclsRequest { filter: Some(filter) };
+        let reply = answer(client.remove_acls(request).await)?;
+        check(reply.error.as_ref())?;
+        if reply.removed.is_empty() {
+            eprint_line!("ottla: there is no such ACL");
+            return Ok(ExitCode::FAILURE);
+        }
+        print(reply.removed, target.output);
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+fn explain(target: &Target, request: ExplainAccessRequest) -> anyhow::Result<ExitCode> {
+    target.run(async |mut client| {
+        let reply = answer(client.explain_access(request).await)?;
+        check(reply.error.as_ref())?;
+        if target.output == Format::Json {
+            let mut rows = Rows::new(["allowed", "reason", "acl"]);
+            let acl = reply.acl.as_ref().map(sentence);
+            rows.push([reply.allowed.into(), reply.reason.into(), acl.into()]);
+            rows.print(Format::Json);
+            return Ok(ExitCode::SUCCESS);
+        }
+        let word = if reply.allowed { "yes" } else { "no" };
+        match reply.acl {
+            Some(acl) => print_line!("{word}: {}: {}", reply.reason, sentence(&acl)),
+            None => print_line!("{word}: {}", reply.reason),
+        }
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+fn sentence(acl: &AdminAcl) -> String {
+    let AdminAcl {
+        resource_type,
+        pattern_type,
+        resource_name,
+        principal,
+        host,
+        operation,
+        permission,
+    } = acl;
+    format!(
+        "{permission} {principal} {operation} on {resource_type} {resource_name:?} ({pattern_type}) from {host}"
+    )
+}
+
+fn print(acls: Vec<AdminAcl>, format: Format) {
+    let mut rows = Rows::new([
+        "permission",
+        "principal",
+        "operation",
+        "resource",
+        "name",
+        "pattern",
+        "host",
+    ]);
+    for acl in acls {
+        rows.push([
+            acl.permission.into(),
+            acl.principal.into(),
+            acl.operation.into(),
+            acl.resource_type.into(),
+            acl.resource_name.into(),
+            acl.pattern_type.into(),
+            acl.host.into(),
+        ]);
+    }
+    rows.print(format);
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    enum Arguments {
+        Acls(Acls),
+    }
+
+    #[test]
+    fn every_principal_gets_every_operation_on_every_resource() {
+        let words = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect::<Vec<_>>();
+        let resources = Resources {
+            topics: words(&["a", "b"]),
+            groups: words(&["g"]),
+            transactional_ids: Vec::new(),
+            cluster: false,
+            prefixed: true,
+        };
+        let (principals, operations) = (words(&["User:x", "User:y"]), words(&["read", "write"]));
+        let acls = every_acl(
+            &principals,
+            &operations,
+            &resources.named(),
+            "*",
+            Permission::Deny,
+        );
+        assert_eq!(acls.len(), 12);
+        let last = r#"DENY User:y WRITE on GROUP "g" (PREFIXED) from *"#;
+        assert_eq!(acls.last().map(sentence).as_deref(), Some(last));
+    }
+
+    #[test]
+    fn one_resource_is_named_at_a_time_where_one_is_meant() {
+        let parses = |words: &str| Arguments::try_parse_from(words.split(' ')).is_ok();
+        assert!(parses("ottla acls list --topic a --principal User:alice"));
+        assert!(!parses("ottla acls list --topic a --group b"));
+        assert!(parses(
+            "ottla acls add --principal User:alice --operation read --topic a --group b"
+        ));
+        assert!(!parses("ottla acls add --operation read --topic a"));
+    }
+}

@@ -1,0 +1,186 @@
+//! Options and connections of the commands that talk to more than one broker: `doctor` and `top`.
+
+use std::{path::PathBuf, time::Duration};
+
+use anyhow::{Context, ensure};
+use protocol::grpc::v1::{DescribeListenerRequest, admin_client::AdminClient};
+use tonic::{Code, Response, Status};
+use transport::{ConnectFailure, Dialer};
+
+use super::login::{AuthenticatedChannel, is_unsupported};
+use super::{Admin, ClientConfig};
+use crate::address::parse_address;
+
+/// For DNS, TCP and TLS together.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longer than a broker's own timeout for the requests that it sends to other nodes.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const LARGEST_ANSWER: usize = 64 << 20;
+
+/// The options for connecting to the cluster.
+#[derive(Debug, clap::Args)]
+pub(super) struct Bootstrap {
+    /// Client ports of one or more brokers, as host:port,host:port.
+    #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER", default_value = "localhost:9092")]
+    bootstrap_server: String,
+    /// A client properties file for a secured cluster, as used by Kafka's tools (security.protocol,
+    /// ssl.truststore.location, sasl.mechanism, sasl.jaas.config).
+    #[arg(long, value_name = "FILE", env = "OTTLA_COMMAND_CONFIG")]
+    command_config: Option<PathBuf>,
+}
+
+impl Bootstrap {
+    /// The bootstrap addresses without duplicates. Fails if there are none.
+    pub(super) fn addresses(&self) -> anyhow::Result<Vec<String>> {
+        let mut addresses = Vec::new();
+        let entries = self.bootstrap_server.split(',').map(str::trim);
+        for entry in entries.filter(|entry| !entry.is_empty()) {
+            let parsed = parse_address(entry).context("--bootstrap-server")?;
+            ensure!(
+                !parsed.host.is_empty() && !parsed.host.contains(['/', '@', ' ']),
+                "--bootstrap-server: {entry:?} is not of the form host:port"
+            );
+            let address = parsed.to_string();
+            if !addresses.contains(&address) {
+                addresses.push(address);
+            }
+        }
+        ensure!(
+            !addresses.is_empty(),
+            "--bootstrap-server names no broker: expected host:port"
+        );
+        Ok(addresses)
+    }
+
+    pub(super) fn client_config(&self) -> anyhow::Result<ClientConfig> {
+        let config = self.command_config.as_deref().map(ClientConfig::read);
+        Ok(config.transpose()?.unwrap_or_default())
+    }
+}
+
+/// A client of the broker at `address`, or the exact reason why there is none.
+pub(super) async fn connect(config: &ClientConfig, address: &str) -> Result<Admin, ConnectFailure> {
+    config
+        .dialer
+        .check(address, tokio::time::Instant::now() + CONNECT_TIMEOUT)
+        .await?;
+    let endpoint = Dialer::endpoint(address).map_err(|error| ConnectFailure::Other(error.to_string()))?;
+    let channel = AuthenticatedChannel::new(config.dialer.connect_lazy(&endpoint), config.login.clone());
+    let client = AdminClient::new(channel);
+    Ok(client.max_decoding_message_size(LARGEST_ANSWER))
+}
+
+/// Whether this broker has lost the controllers or does not respond. It is checked before the command runs, because a command
+/// that has made some of its calls cannot be repeated elsewhere.
+pub(super) async fn should_try_another(client: &mut Admin) -> bool {
+    match call(client.describe_listener(DescribeListenerRequest {})).await {
+        Ok(listener) => listener.stale_metadata,
+        // Includes UNAVAILABLE, which a broker returns if its stale metadata lacks the user.
+        Err(CallError::TimedOut | CallError::Other(_)) => true,
+        Err(
+            CallError::Unimplemented
+            | CallError::Unauthenticated
+            | CallError::Mechanism(_)
+            | CallError::Denied,
+        ) => false,
+    }
+}
+
+/// Why a gRPC call failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum CallError {
+    #[error("the node is of an earlier release, is still opening its logs, or is not a broker")]
+    Unimplemented,
+    #[error("the login is missing or wrong")]
+    Unauthenticated,
+    /// The broker does not offer the SASL mechanism of the client.
+    #[error("{0}")]
+    Mechanism(String),
+    #[error("it needs the ACL DESCRIBE on the cluster")]
+    Denied,
+    #[error("there is no answer")]
+    TimedOut,
+    #[error("{0}")]
+    Other(String),
+}
+
+/// Waits for a response, with a timeout.
+pub(super) async fn call<T>(
+    pending: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, CallError> {
+    let answer = tokio::time::timeout(CALL_TIMEOUT, pending).await;
+    let answer = answer.map_err(|_| CallError::TimedOut)?;
+    answer
+        .map(Response::into_inner)
+        .map_err(|status| match status.code() {
+            _ if is_unsupported(&status) => CallError::Mechanism(status.message().to_owned()),
+            Code::Unimplemented => CallError::Unimplemented,
+            Code::Unauthenticated => CallError::Unauthenticated,
+            Code::PermissionDenied => CallError::Denied,
+            _ => CallError::Other(status.message().to_owned()),
+        })
+}
+
+/// Runs a command to completion without waiting for abandoned DNS lookups.
+pub(super) fn block_on<T>(command: impl Future<Output = T>) -> anyhow::Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.context("cannot start the runtime")?;
+    let result = runtime.block_on(command);
+    runtime.shutdown_background();
+    Ok(result)
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::grpc::v1::{DescribeListenerResponse, ListTopicsRequest};
+    use tokio::net::TcpListener;
+    use tonic::transport::Server;
+    use tonic::transport::server::TcpIncoming;
+
+    use super::super::{Format, Target};
+    use super::*;
+
+    /// Serves DescribeListener, or rejects it if `stale` is `None`. Other calls fail with `name` as the message.
+    async fn broker(name: &'static str, stale: Option<bool>) -> String {
+        let respond = move |request: axum::extract::Request| async move {
+            let is_probe = request.uri().path().ends_with("/DescribeListener");
+            let Some(stale_metadata) = stale.filter(|_| is_probe) else {
+                return Status::unavailable(name).into_http::<tonic::body::Body>();
+            };
+            let describe = tower::service_fn(move |_: tonic::Request<DescribeListenerRequest>| {
+                std::future::ready(Ok::<_, Status>(Response::new(DescribeListenerResponse {
+                    stale_metadata,
+                    ..DescribeListenerResponse::default()
+                })))
+            });
+            let codec =
+                tonic_prost::ProstCodec::<DescribeListenerResponse, DescribeListenerRequest>::default();
+            tonic::server::Grpc::new(codec).unary(describe, request).await
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("bound").to_string();
+        let server = Server::builder().add_routes(axum::Router::new().fallback(respond).into());
+        tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener)));
+        address
+    }
+
+    #[tokio::test]
+    async fn a_command_prefers_a_broker_that_has_contact_with_the_controllers() {
+        let stale = broker("stale", Some(true)).await;
+        let restarted = broker("restarted", None).await;
+        let healthy = broker("healthy", Some(false)).await;
+        for (bootstrap_server, expected) in [
+            (format!("{stale},{restarted},{healthy}"), "healthy"),
+            (format!("{stale},{restarted}"), "stale"),
+        ] {
+            let target = Target {
+                bootstrap_server,
+                output: Format::Table,
+                command_config: None,
+            };
+            let mut client = target.connect().await.expect("a broker");
+            let result = client.list_topics(ListTopicsRequest::default()).await;
+            assert_eq!(result.expect_err("the broker's name").message(), expected);
+        }
+    }
+}

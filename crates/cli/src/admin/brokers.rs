@@ -1,0 +1,251 @@
+//! `ottla brokers`: list, describe log directories, drain, controlled shutdown, unregister.
+
+mod decommission;
+
+use std::process::ExitCode;
+
+use protocol::grpc::v1::{
+    AdminDrainBrokerRequest, AdminUnregisterBrokerRequest, BrokerNode, DescribeBrokerRequest,
+    DescribeBrokerResponse, ListBrokersRequest, RemoveAsideReplicaRequest, ShutdownBrokerRequest,
+};
+use serde_json::Value;
+
+use super::{Admin, Format, Target, answer, check, output::Rows};
+use crate::printable::{eprint_line, print_line};
+
+/// Arguments of `ottla brokers`.
+#[derive(Debug, clap::Args)]
+pub struct Brokers {
+    #[command(subcommand)]
+    action: Action,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// List registered brokers.
+    #[command(after_help = "Example:\n  ottla brokers list")]
+    List,
+    /// Show brokers' log directories and the stray replicas in them.
+    #[command(after_help = "Example:\n  ottla brokers describe 1 2")]
+    Describe {
+        /// The brokers' node ids. Default: all registered brokers.
+        ids: Vec<i32>,
+    },
+    /// Permanently delete a stray replica.
+    #[command(alias = "remove-aside")]
+    #[command(
+        after_help = "Example:\n  ottla brokers remove-stray 2 orders-3.5756bbddd231463eb912e3b3f7e5ca4c-stray"
+    )]
+    RemoveStray {
+        /// The broker's node id.
+        id: i32,
+        /// The full directory name, as shown by `ottla brokers describe`.
+        name: String,
+    },
+    /// Move all replicas off a broker, and stop assigning new ones to it.
+    #[command(after_help = "Example:\n  ottla brokers drain 3")]
+    Drain {
+        /// The broker's node id.
+        id: i32,
+    },
+    /// Allow replicas on a drained broker again.
+    #[command(after_help = "Example:\n  ottla brokers resume 3")]
+    Resume {
+        /// The broker's node id.
+        id: i32,
+    },
+    /// Drain a broker, wait until it is empty, shut it down and unregister it. If interrupted, run it again.
+    #[command(after_help = "Example:\n  ottla brokers decommission 3")]
+    Decommission {
+        /// The broker's node id.
+        id: i32,
+    },
+    /// Perform a controlled shutdown: move partition leadership to other brokers, then stop the broker.
+    #[command(after_help = "Example:\n  ottla brokers shutdown 3")]
+    Shutdown {
+        /// The broker's node id.
+        id: i32,
+    },
+    /// Unregister a broker that is permanently gone. It must be fenced.
+    #[command(after_help = "Example:\n  ottla brokers unregister 3")]
+    Unregister {
+        /// The broker's node id.
+        id: i32,
+    },
+}
+
+impl Brokers {
+    /// Runs the command and returns its exit code.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let format = self.target.output;
+        match self.action {
+            Action::List => self.target.run(async |mut client| {
+                let reply = answer(client.list_brokers(ListBrokersRequest {}).await)?;
+                let mut rows = Rows::new([
+                    "broker", "address", "rack", "fenced", "epoch", "leaders", "replicas", "version",
+                ]);
+                for broker in reply.brokers {
+                    rows.push([
+                        broker.broker_id.into(),
+                        addresses(&broker).into(),
+                        if broker.rack.is_empty() {
+                            Value::Null
+                        } else {
+                            broker.rack.into()
+                        },
+                        broker.fenced.into(),
+                        broker.broker_epoch.into(),
+                        broker.leaders.into(),
+                        broker.replicas.into(),
+                        broker.version.into(),
+                    ]);
+                }
+                rows.print(format);
+                Ok(ExitCode::SUCCESS)
+            }),
+            Action::Describe { ids } => self
+                .target
+                .run(async |client| describe(client, ids, format).await),
+            Action::RemoveStray { id, name } => self.target.run(async |mut client| {
+                let request = RemoveAsideReplicaRequest {
+                    broker_id: id,
+                    name: name.clone(),
+                };
+                let reply = answer(client.remove_aside_replica(request).await)?;
+                let bytes = reply.removed.map_or(0, |removed| removed.size_bytes);
+                print_line!("{name} is removed from broker {id}: {bytes} bytes");
+                Ok(ExitCode::SUCCESS)
+            }),
+            Action::Drain { id } => self.target.run(async |mut client| {
+                decommission::drain(&mut client, id).await?;
+                print_line!("broker {id} is being drained: `ottla balance status` shows the progress");
+                Ok(ExitCode::SUCCESS)
+            }),
+            Action::Resume { id } => self.target.run(async |mut client| {
+                let request = AdminDrainBrokerRequest {
+                    broker_id: id,
+                    resume: true,
+                };
+                check(answer(client.admin_drain_broker(request).await)?.error.as_ref())?;
+                print_line!("broker {id} takes part again");
+                Ok(ExitCode::SUCCESS)
+            }),
+            Action::Decommission { id } => self
+                .target
+                .run(async |client| decommission::decommission(client, id).await),
+            Action::Shutdown { id } => self.target.run(async |mut client| {
+                answer(
+                    client
+                        .shutdown_broker(ShutdownBrokerRequest { broker_id: id })
+                        .await,
+                )?;
+                print_line!("broker {id} is shutting down");
+                Ok(ExitCode::SUCCESS)
+            }),
+            Action::Unregister { id } => self.target.run(async |mut client| {
+                let request = AdminUnregisterBrokerRequest { broker_id: id };
+                check(
+                    answer(client.admin_unregister_broker(request).await)?
+                        .error
+                        .as_ref(),
+                )?;
+                print_line!("broker {id} is unregistered");
+                Ok(ExitCode::SUCCESS)
+            }),
+        }
+    }
+}
+
+/// Prints one row for each log directory and each stray replica.
+async fn describe(mut client: Admin, ids: Vec<i32>, format: Format) -> anyhow::Result<ExitCode> {
+    let ids = if ids.is_empty() {
+        let listed = answer(client.list_brokers(ListBrokersRequest {}).await)?;
+        listed.brokers.iter().map(|broker| broker.broker_id).collect()
+    } else {
+        ids
+    };
+    let mut rows = Rows::new([
+        "broker",
+        "state",
+        "path",
+        "topic",
+        "partition",
+        "replicas",
+        "bytes",
+        "free bytes",
+        "why",
+    ]);
+    let (mut code, mut aside) = (ExitCode::SUCCESS, None);
+    for id in ids {
+        match answer(
+            client
+                .describe_broker(DescribeBrokerRequest {
+                    broker_id: id,
+                    ..DescribeBrokerRequest::default()
+                })
+                .await,
+        ) {
+            Ok(described) => {
+                aside = aside.or_else(|| described.aside.first().map(|first| (id, first.name.clone())));
+                push_rows(&mut rows, id, described);
+            }
+            Err(error) => {
+                eprint_line!("ottla: {error}");
+                code = ExitCode::FAILURE;
+            }
+        }
+    }
+    rows.print_if_any(format);
+    if let Some((id, name)) = aside {
+        eprint_line!(
+            "A stray replica is kept until its topic is deleted, and may be reused if it is assigned here again. To \
+             delete one permanently, run: ottla brokers remove-stray {id} {name}"
+        );
+    }
+    Ok(code)
+}
+
+fn push_rows(rows: &mut Rows, id: i32, described: DescribeBrokerResponse) {
+    let text = |text: String| if text.is_empty() { Value::Null } else { text.into() };
+    for directory in described.log_directories {
+        let is_online = directory.offline.is_empty();
+        let known = |number: u64| if is_online { number.into() } else { Value::Null };
+        rows.push([
+            id.into(),
+            if is_online { "online" } else { "offline" }.into(),
+            directory.path.into(),
+            Value::Null,
+            Value::Null,
+            known(directory.replicas.into()),
+            known(directory.replica_bytes),
+            known(directory.usable_bytes),
+            text(directory.offline),
+        ]);
+    }
+    for replica in described.aside {
+        rows.push([
+            id.into(),
+            "aside".into(),
+            replica.path.into(),
+            text(replica.topic),
+            replica.partition.into(),
+            Value::Null,
+            replica.size_bytes.into(),
+            Value::Null,
+            replica.explanation.into(),
+        ]);
+    }
+}
+
+/// The addresses of all listeners, in the order of their names.
+pub(super) fn addresses(broker: &BrokerNode) -> String {
+    let mut listeners: Vec<_> = broker.listeners.iter().collect();
+    listeners.sort();
+    listeners
+        .into_iter()
+        .map(|(_, address)| address.as_str())
+        .collect::<Vec<_>>()
+        .join(",")
+}

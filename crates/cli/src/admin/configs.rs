@@ -1,0 +1,135 @@
+//! `ottla configs`: describe and alter the configuration of topics, brokers and consumer groups.
+
+use std::{collections::HashMap, process::ExitCode};
+
+use anyhow::{bail, ensure};
+use protocol::grpc::v1::{AdminAlterConfigsRequest, AdminConfigScope, DescribeConfigsRequest};
+
+use super::{Target, answer, check, output::Rows, pairs};
+use crate::printable::print_line;
+
+/// Describe and alter configurations.
+#[derive(Debug, clap::Args)]
+pub struct Configs {
+    #[command(subcommand)]
+    action: Action,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// The resource to describe or alter.
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = false)]
+struct Resource {
+    /// A topic.
+    #[arg(long)]
+    topic: Option<String>,
+    /// A broker, by its node id.
+    #[arg(long)]
+    broker: Option<i32>,
+    /// The cluster-wide default for all brokers.
+    #[arg(long)]
+    cluster: bool,
+    /// A consumer group.
+    #[arg(long)]
+    group: Option<String>,
+}
+
+impl Resource {
+    fn wire(self) -> anyhow::Result<(i32, String)> {
+        let (scope, name) = match (self.topic, self.broker, self.cluster, self.group) {
+            (Some(topic), None, false, None) => (AdminConfigScope::Topic, topic),
+            (None, Some(id), false, None) => (AdminConfigScope::Broker, id.to_string()),
+            (None, None, true, None) => (AdminConfigScope::Cluster, String::new()),
+            (None, None, false, Some(group)) => (AdminConfigScope::Group, group),
+            _ => bail!("name one of --topic, --broker, --cluster and --group"),
+        };
+        Ok((scope as i32, name))
+    }
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Show every key, its value and where the value comes from.
+    #[command(after_help = "Example:\n  ottla configs describe --topic orders --changed")]
+    Describe {
+        #[command(flatten)]
+        resource: Resource,
+        /// Only keys that are not at their built-in default.
+        #[arg(long)]
+        changed: bool,
+    },
+    /// Set and delete configuration keys. Changes take effect immediately.
+    #[command(after_help = "Example:\n  ottla configs alter --topic orders --set retention.ms=86400000")]
+    Alter {
+        #[command(flatten)]
+        resource: Resource,
+        /// Set a key.
+        #[arg(long = "set", value_name = "KEY=VALUE")]
+        set: Vec<String>,
+        /// Reset a key to its default.
+        #[arg(long = "delete", value_name = "KEY")]
+        delete: Vec<String>,
+        /// Validate the change without applying it.
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+impl Configs {
+    /// Runs the command and returns its exit code.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let format = self.target.output;
+        match self.action {
+            Action::Describe { resource, changed } => {
+                let (scope, name) = resource.wire()?;
+                self.target.run(async |mut client| {
+                    let reply = answer(
+                        client
+                            .describe_configs(DescribeConfigsRequest { scope, name })
+                            .await,
+                    )?;
+                    check(reply.error.as_ref())?;
+                    let mut rows = Rows::new(["key", "value", "source", "read only"]);
+                    for config in reply.configs {
+                        if !changed || config.source != "DEFAULT_CONFIG" {
+                            rows.push([
+                                config.name.into(),
+                                config.value.into(),
+                                config.source.into(),
+                                config.read_only.into(),
+                            ]);
+                        }
+                    }
+                    rows.print(format);
+                    Ok(ExitCode::SUCCESS)
+                })
+            }
+            Action::Alter {
+                resource,
+                set,
+                delete,
+                dry_run,
+            } => {
+                let (scope, name) = resource.wire()?;
+                let set: HashMap<String, String> = pairs(&set)?.into_iter().collect();
+                ensure!(
+                    !set.is_empty() || !delete.is_empty(),
+                    "nothing to do: name --set or --delete"
+                );
+                let request = AdminAlterConfigsRequest {
+                    scope,
+                    name,
+                    set,
+                    delete,
+                    validate_only: dry_run,
+                };
+                self.target.run(async |mut client| {
+                    check(answer(client.admin_alter_configs(request).await)?.error.as_ref())?;
+                    print_line!("{}", if dry_run { "would be accepted" } else { "altered" });
+                    Ok(ExitCode::SUCCESS)
+                })
+            }
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! Checks a client's connection path: bootstrap servers, advertised addresses, DNS, security protocol, TLS and login.
+
+use std::net::IpAddr;
+
+use protocol::BrokerId;
+use protocol::grpc::v1::DescribeListenerResponse;
+use transport::{ConnectFailure, TlsFailure};
+
+use super::names::listed;
+use crate::admin::bootstrap::CallError;
+use crate::admin::client_config::ClientSecurity;
+use crate::admin::doctor::observation::{Cluster, Contact, Observation, Outcome};
+use crate::admin::doctor::report::{Check, Finding, Level, Report};
+
+/// The origin of an address.
+#[derive(Clone, Copy)]
+enum Source {
+    Bootstrap,
+    Advertised(BrokerId),
+}
+
+/// What is wrong with an address.
+struct Fault {
+    check: Check,
+    reason: String,
+    next_step: String,
+}
+
+fn fault(check: Check, reason: impl ToString, next_step: impl ToString) -> Fault {
+    Fault {
+        check,
+        reason: reason.to_string(),
+        next_step: next_step.to_string(),
+    }
+}
+
+pub(super) fn judge(seen: &Observation, report: &mut Report) {
+    let advertised = || {
+        seen.cluster
+            .iter()
+            .flat_map(|cluster| cluster.advertised.values().flatten())
+    };
+    for contact in &seen.bootstrap {
+        if advertised().all(|other| other.address != contact.address) {
+            address(seen, contact, Source::Bootstrap, report);
+        }
+    }
+    let Some(cluster) = &seen.cluster else { return };
+    for (id, contact) in &cluster.advertised {
+        match contact {
+            Some(contact) => address(seen, contact, Source::Advertised(*id), report),
+            None => report.findings.extend(missing_listener(cluster, *id)),
+        }
+    }
+    localhost_fallbacks(cluster, report);
+}
+
+fn address(seen: &Observation, contact: &Contact, source: Source, report: &mut Report) {
+    let address = &contact.address;
+    let found = match &contact.outcome {
+        Outcome::Unreachable(failure) => Some(unreachable(failure, address, source, seen.security)),
+        Outcome::Failed(CallError::Unauthenticated) => Some(login(seen.security)),
+        Outcome::Failed(CallError::Mechanism(reason)) => {
+            Some(fault(Check::Login, reason, "Correct the --command-config file."))
+        }
+        Outcome::Failed(error) => return report.skip(format!("the listener at {address}"), error),
+        Outcome::Answered(listener, _) => {
+            wrong_broker(seen, contact, source).or_else(|| wrong_security(listener, seen.security))
+        }
+    };
+    let Some(Fault {
+        check,
+        reason,
+        next_step,
+    }) = found
+    else {
+        return;
+    };
+    let (subject, beginning) = match source {
+        Source::Bootstrap => (
+            address.clone(),
+            format!("Cannot use the bootstrap server {address}"),
+        ),
+        Source::Advertised(id) => {
+            let is_here = check == Check::AdvertisedAddress && is_loopback(host(address));
+            let remark = if is_here { ", which is this machine" } else { "" };
+            (
+                format!("broker {id} at {address}"),
+                format!("Broker {id} advertises {address}{remark}"),
+            )
+        }
+    };
+    let level = match (source, &contact.outcome) {
+        // Clients fall back to the next bootstrap server.
+        (Source::Bootstrap, Outcome::Unreachable(_)) if seen.cluster.is_some() => Level::Warning,
+        _ => Level::Critical,
+    };
+    report.add(Finding {
+        level,
+        check,
+        subject,
+        problem: format!("{beginning}: {reason}."),
+        next_step,
+    });
+}
+
+impl Source {
+    fn check(self) -> Check {
+        match self {
+            Self::Bootstrap => Check::Bootstrap,
+            Self::Advertised(_) => Check::AdvertisedAddress,
+        }
+    }
+
+    /// The setting that defines the address.
+    fn setting(self) -> String {
+        match self {
+            Self::Bootstrap => "--bootstrap-server".to_owned(),
+            Self::Advertised(id) => format!("advertised.listeners on broker {id}"),
+        }
+    }
+}
+
+fn unreachable(failure: &ConnectFailure, address: &str, source: Source, security: ClientSecurity) -> Fault {
+    let (asked, setting) = (security.protocol.name(), source.setting());
+    match failure {
+        ConnectFailure::Unresolved => fault(
+            Check::Dns,
+            format!("{} does not resolve here", host(address)),
+            format!("Correct {setting}, or add the name to the DNS that clients use."),
+        ),
+        ConnectFailure::LacksTls => fault(
+            Check::Protocol,
+            format!("the port speaks plaintext; you asked for {asked}"),
+            "Set security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use the port of a listener with TLS.",
+        ),
+        ConnectFailure::RequiresTls => fault(
+            Check::Protocol,
+            format!("the port speaks TLS; you asked for {asked}"),
+            "Set security.protocol to SSL or SASL_SSL, and ssl.truststore.location, in a file for --command-config.",
+        ),
+        ConnectFailure::Tls(failure) => fault(Check::Tls, failure, tls_remedy(failure, source)),
+        ConnectFailure::Closed => fault(
+            source.check(),
+            failure,
+            "Look in the broker's log for a limit on connections or open files. If a limit that was set at runtime \
+             keeps you out, restart one broker with `--set ottla.dynamic.connection.limits.enable=false` and correct the \
+             limit through that broker. If the log shows no limit, a proxy or another server has this port.",
+        ),
+        ConnectFailure::OtherService => fault(source.check(), failure, format!("Correct {setting}.")),
+        ConnectFailure::Refused | ConnectFailure::TimedOut | ConnectFailure::Other(_) => fault(
+            source.check(),
+            failure,
+            format!(
+                "Set {setting} to an address that clients can reach. If it is right, check that the broker runs \
+                     and that no firewall is in the way."
+            ),
+        ),
+    }
+}
+
+fn tls_remedy(failure: &TlsFailure, source: Source) -> String {
+    match failure {
+        TlsFailure::WrongName { host, .. } => {
+            return format!("Issue a certificate that names {host}, or correct {}.", source.setting());
+        }
+        TlsFailure::UnknownIssuer => {
+            "Put the cluster's CA into the client's ssl.truststore.location, and any intermediate certificates into \
+             the broker's key store."
+        }
+        TlsFailure::Expired => "Check this machine's clock, then renew the broker's key store; no restart is needed.",
+        TlsFailure::NotValidYet => "Check the clocks of this machine and of the one that issued the certificate.",
+        TlsFailure::ClientCertificateRequired | TlsFailure::ClientCertificateRejected(_) => {
+            "Set the client's ssl.keystore.location to a valid certificate of a CA that the broker trusts."
+        }
+        TlsFailure::Other(_) => "Look in the broker's log, and at its ssl.enabled.protocols and ssl.cipher.suites.",
+    }
+    .to_owned()
+}
+
+fn login(security: ClientSecurity) -> Fault {
+    if security.protocol.has_sasl() {
+        return fault(
+            Check::Login,
+            "the login is refused",
+            "Check sasl.mechanism and the password or token; the broker's log has the reason.",
+        );
+    }
+    let asked = security.protocol.name();
+    fault(
+        Check::Protocol,
+        format!("the port speaks SASL_{asked}; you asked for {asked}"),
+        format!(
+            "Set security.protocol=SASL_{asked}, sasl.mechanism and sasl.jaas.config in a file for --command-config."
+        ),
+    )
+}
+
+fn wrong_broker(seen: &Observation, contact: &Contact, source: Source) -> Option<Fault> {
+    let found = contact.broker_id()?;
+    let reason = match (contact.cluster_mismatch(&seen.cluster.as_ref()?.entry), source) {
+        (Some((theirs, ours)), _) => format!("cluster {theirs} answers there, not {ours}"),
+        (None, Source::Advertised(id)) if id != found => format!("broker {found} answers there"),
+        (None, _) => return None,
+    };
+    let next_step = format!(
+        "Correct {}: every broker needs an address of its own.",
+        source.setting()
+    );
+    Some(fault(source.check(), reason, next_step))
+}
+
+/// gRPC tolerates unneeded credentials and treats all password mechanisms alike. Kafka clients do not.
+fn wrong_security(listener: &DescribeListenerResponse, security: ClientSecurity) -> Option<Fault> {
+    let (spoken, asked) = (&listener.security_protocol, security.protocol.name());
+    if spoken != asked {
+        let reason = format!("the port speaks {spoken}; you asked for {asked}");
+        return Some(fault(
+            Check::Protocol,
+            reason,
+            format!("Set security.protocol={spoken}."),
+        ));
+    }
+    let (enabled, asked) = (&listener.sasl_mechanisms, security.mechanism?.name());
+    enabled.iter().all(|name| name != asked).then(|| {
+        fault(
+            Check::Login,
+            format!("the port accepts {}; you asked for {asked}", listed(enabled)),
+            "Change the client's sasl.mechanism, or the broker's sasl.enabled.mechanisms.",
+        )
+    })
+}
+
+fn missing_listener(cluster: &Cluster, id: BrokerId) -> Option<Finding> {
+    let name = &cluster.entry.listener()?.listener;
+    Some(Finding {
+        level: Level::Critical,
+        check: Check::AdvertisedAddress,
+        subject: format!("listener {name} of broker {id}"),
+        problem: format!(
+            "Broker {id} has no listener {name}: clients of that listener cannot reach its partitions."
+        ),
+        next_step: format!("Add {name} to listeners on broker {id}."),
+    })
+}
+
+/// Such an address works on the broker's own machine, so a connection attempt would not reveal the problem.
+fn localhost_fallbacks(cluster: &Cluster, report: &mut Report) {
+    for (id, diagnosis) in cluster.diagnosed() {
+        for listener in diagnosis
+            .listeners
+            .iter()
+            .filter(|listener| listener.falls_back_to_localhost)
+        {
+            let name = &listener.name;
+            report.add(Finding {
+                level: Level::Warning,
+                check: Check::AdvertisedAddress,
+                subject: format!("listener {name} of broker {id}"),
+                problem: format!(
+                    "Broker {id} listens on every interface but advertises localhost for listener {name}."
+                ),
+                next_step: format!("Set advertised.listeners={name}://HOST:PORT on broker {id}."),
+            });
+        }
+    }
+}
+
+fn host(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    host.trim_matches(['[', ']'])
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+}

@@ -1,0 +1,39 @@
+//! Reports replicas that should move and cannot.
+
+use std::collections::BTreeSet;
+
+use super::peers::QUORUM;
+use crate::admin::balance::by_reason;
+use crate::admin::doctor::observation::Cluster;
+use crate::admin::doctor::report::{Check, Finding, Level, Report};
+
+pub(super) fn check(cluster: &Cluster, report: &mut Report) {
+    let stuck = match &cluster.stuck {
+        Ok(stuck) => stuck,
+        Err(error) => {
+            // Missing rights, an older release or a missing controller are reported once, by the other checks.
+            let lacks_controller = report.findings.iter().any(|found| found.subject == QUORUM);
+            if cluster.health.is_ok() && !lacks_controller {
+                report.skip("replica moves", error);
+            }
+            return;
+        }
+    };
+    let brokers: BTreeSet<i32> = stuck.iter().map(|replica| replica.broker_id).collect();
+    for broker in brokers {
+        for (replica, names) in by_reason(stuck.iter().filter(|replica| replica.broker_id == broker)) {
+            report.add(Finding {
+                level: Level::Warning,
+                check: Check::Balance,
+                subject: format!("broker {broker}"),
+                problem: format!("{names} on broker {broker} cannot move: {}.", replica.why),
+                next_step: format!(
+                    "{} `ottla balance status` lists the partitions.",
+                    replica.next_step
+                )
+                .trim_start()
+                .to_owned(),
+            });
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Reports the problems from `DescribeHealth`, as the console does: partitions, fenced brokers, full disks, voters,
+//! racks.
+
+use protocol::BrokerId;
+use protocol::grpc::v1::{HealthLevel, HealthProblem, IsrShortfall};
+
+use super::names::{brokers, listed};
+use super::peers::QUORUM;
+use crate::admin::doctor::observation::Cluster;
+use crate::admin::doctor::report::{Check, Finding, Level, Report};
+
+pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
+    let health = match &cluster.health {
+        Ok(health) => health,
+        Err(error) => return report.skip("partitions and disks", error),
+    };
+    let mut found = report.findings.iter();
+    let lacks_majority = found.any(|found| (found.check, found.level) == (Check::Quorum, Level::Critical));
+    for problem in &health.problems {
+        match problem.kind.as_str() {
+            "no-controller" if lacks_majority => {}
+            "no-controller" => report.add(Finding {
+                subject: QUORUM.to_owned(),
+                next_step: "Check that a majority of the controllers are up and can reach each other; their /readyz gives the reason.".to_owned(),
+                ..finding(Check::Quorum, problem)
+            }),
+            "silent-broker" => report.skip(format!("the disks of {}", subject(problem)), "it does not answer at its internal port"),
+            "under-min-isr" => report.add(min_isr(problem)),
+            "full-disk" => report.add(full_disk(cluster, problem)),
+            "offline-disk" => report.add(finding(Check::Disk, problem)),
+            "fenced-broker" => report.add(fenced(cluster, problem)),
+            "shared-rack" if is_reported_as_stuck(cluster, problem) => {}
+            "shared-rack" => report.add(finding(Check::Rack, problem)),
+            "voters" => report.add(finding(Check::Quorum, problem)),
+            _ if problem.topic.is_empty() => report.add(finding(Check::Broker, problem)),
+            _ => report.add(finding(Check::Partition, problem)),
+        }
+    }
+    report.notes.extend(health.notes.iter().map(|note| {
+        let check = match note.kind.as_str() {
+            "voters" => Check::Quorum,
+            "shared-rack" => Check::Rack,
+            _ => Check::Balance,
+        };
+        Finding {
+            level: Level::Note,
+            ..finding(check, note)
+        }
+    }));
+}
+
+/// Whether the balancer says why these replicas stay in one rack, which is the more useful finding.
+fn is_reported_as_stuck(cluster: &Cluster, problem: &HealthProblem) -> bool {
+    let mut stuck = cluster.stuck.iter().flatten();
+    stuck.any(|replica| replica.topic == problem.topic && replica.why.contains("share a rack"))
+}
+
+fn subject(problem: &HealthProblem) -> String {
+    match problem.broker_id {
+        Some(id) => format!("broker {id}"),
+        None if problem.topic.is_empty() => "the cluster".to_owned(),
+        None => format!("topic {}", problem.topic),
+    }
+}
+
+/// Builds a finding that uses the broker's own text.
+fn finding(check: Check, problem: &HealthProblem) -> Finding {
+    Finding {
+        level: match problem.level() {
+            HealthLevel::Critical => Level::Critical,
+            HealthLevel::Warning | HealthLevel::Ok => Level::Warning,
+        },
+        check,
+        subject: subject(problem),
+        problem: problem.sentence.clone(),
+        next_step: problem.advice.clone(),
+    }
+}
+
+fn min_isr(problem: &HealthProblem) -> Finding {
+    let general = finding(Check::MinIsr, problem);
+    let (Some(shortfall), [first, others @ ..]) = (&problem.shortfall, problem.partitions.as_slice()) else {
+        return general;
+    };
+    let IsrShortfall {
+        in_sync,
+        needed,
+        missing,
+    } = shortfall;
+    let verb = if missing.len() == 1 { "is" } else { "are" };
+    let (topic, missing) = (&problem.topic, brokers(missing));
+    let more = match others.len() {
+        0 => String::new(),
+        count => format!(" {} of the topic's partitions refuse it.", count + 1),
+    };
+    Finding {
+        problem: format!(
+            "{topic}-{first} refuses acks=all: {in_sync} in sync, {needed} needed; {missing} {verb} missing.{more}"
+        ),
+        ..general
+    }
+}
+
+fn full_disk(cluster: &Cluster, problem: &HealthProblem) -> Finding {
+    let mut found = finding(Check::Disk, problem);
+    let own = cluster
+        .diagnosed()
+        .filter(|(id, _)| problem.broker_id == Some(id.get()));
+    let largest = own
+        .flat_map(|(_, diagnosis)| &diagnosis.disks)
+        .filter_map(|disk| {
+            Some(format!(
+                "{} in {}",
+                super::resources::shrinkable_topic(disk)?,
+                disk.path
+            ))
+        });
+    let largest = listed(largest);
+    if !largest.is_empty() {
+        found.next_step = format!("{} Largest topic: {largest}.", found.next_step);
+    }
+    found
+}
+
+fn fenced(cluster: &Cluster, problem: &HealthProblem) -> Finding {
+    let general = finding(Check::Broker, problem);
+    match problem.broker_id.map(BrokerId) {
+        Some(id) if matches!(cluster.diagnoses.get(&id), Some(Ok(_))) => Finding {
+            problem: format!("Broker {id} is running but is fenced, so it serves no clients."),
+            next_step: "Check its /readyz and its log for the reason.".to_owned(),
+            ..general
+        },
+        _ => general,
+    }
+}

@@ -1,0 +1,112 @@
+//! Checks disk space, open files and certificate expiry.
+
+use protocol::grpc::v1::{DiskDiagnosis, NodeProcess};
+use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+
+use super::names::{Node, capitalized};
+use super::peers::voters;
+use crate::admin::doctor::observation::Cluster;
+use crate::admin::doctor::report::{Check, Finding, Level, Report};
+use crate::admin::units;
+
+const DAY_SECONDS: i64 = 24 * 3600;
+const FULL_WITHIN_SECONDS: f64 = DAY_SECONDS as f64;
+const EXPIRES_WITHIN_SECONDS: i64 = 14 * DAY_SECONDS;
+const OPEN_FILES_SHARE: f64 = 0.8;
+
+pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
+    for (id, diagnosis) in cluster.diagnosed() {
+        let node = Node::Broker(id);
+        open_files(node, diagnosis.process.as_ref(), report);
+        report
+            .findings
+            .extend(diagnosis.disks.iter().filter_map(|disk| filling(node, disk)));
+        report
+            .findings
+            .extend(expiring(node, diagnosis.node_certificate_seconds_left));
+        for listener in &diagnosis.listeners {
+            let holder = format!("listener {} of {node}", listener.name);
+            report
+                .findings
+                .extend(expiring(holder, listener.certificate_seconds_left));
+        }
+    }
+    for (id, voter) in voters(cluster) {
+        if let node @ Node::Controller(_) = Node::of(cluster, id) {
+            open_files(node, voter.process.as_ref(), report);
+            report
+                .findings
+                .extend(expiring(node, voter.certificate_seconds_left));
+        }
+    }
+}
+
+fn open_files(node: Node, process: Option<&NodeProcess>, report: &mut Report) {
+    match process.map(|process| (process.open_files, process.max_open_files)) {
+        Some((None, Some(_))) => report.skip(format!("the open files of {node}"), "it cannot read /dev/fd"),
+        Some((Some(open), Some(limit))) if open as f64 >= limit as f64 * OPEN_FILES_SHARE => {
+            report.add(Finding {
+                level: Level::Warning,
+                check: Check::FileLimit,
+                subject: node.to_string(),
+                problem: format!(
+                    "{} has {} of {} files open.",
+                    capitalized(node),
+                    units::count(open),
+                    units::count(limit)
+                ),
+                next_step: "Raise LimitNOFILE (systemd) or the hard limit of ulimit -n, and restart it."
+                    .to_owned(),
+            });
+        }
+        _ => {}
+    }
+}
+
+/// The disk's largest topic, unless it is an internal one, which operators cannot shrink or delete.
+pub(super) fn shrinkable_topic(disk: &DiskDiagnosis) -> Option<&str> {
+    let largest = disk.largest_topic.as_deref();
+    largest.filter(|&topic| !matches!(topic, CONSUMER_OFFSETS | TRANSACTION_STATE))
+}
+
+fn filling(node: Node, disk: &DiskDiagnosis) -> Option<Finding> {
+    let seconds = disk.usable_bytes as f64 / disk.growth_bytes_per_second?;
+    let path = &disk.path;
+    let (largest, next_step) = match shrinkable_topic(disk) {
+        Some(topic) => (
+            format!("; largest topic: {topic}"),
+            format!("Shorten retention.ms or retention.bytes of {topic}, or add disks or brokers."),
+        ),
+        None => (
+            String::new(),
+            "Free space on it, or add disks or brokers.".to_owned(),
+        ),
+    };
+    (disk.largest_topic.is_some() && seconds < FULL_WITHIN_SECONDS).then(|| Finding {
+        level: Level::Warning,
+        check: Check::Disk,
+        subject: format!("{path} of {node}"),
+        problem: format!(
+            "The disk under {path} of {node} is full in {}{largest}.",
+            units::duration(seconds)
+        ),
+        next_step,
+    })
+}
+
+fn expiring(holder: impl std::fmt::Display, seconds_left: Option<i64>) -> Option<Finding> {
+    let seconds_left = seconds_left.filter(|left| *left < EXPIRES_WITHIN_SECONDS)?;
+    let time = units::duration(seconds_left.unsigned_abs() as f64);
+    let (level, when) = if seconds_left < 0 {
+        (Level::Critical, format!("expired {time} ago"))
+    } else {
+        (Level::Warning, format!("expires in {time}"))
+    };
+    Some(Finding {
+        level,
+        check: Check::Tls,
+        subject: holder.to_string(),
+        problem: format!("The certificate of {holder} {when}."),
+        next_step: "Renew the certificate in ssl.keystore.location; no restart is needed.".to_owned(),
+    })
+}

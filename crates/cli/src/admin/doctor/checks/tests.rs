@@ -1,0 +1,435 @@
+//! Tests of the judgement: a healthy observation with one thing changed.
+
+use protocol::BrokerId;
+use protocol::grpc::v1::{
+    BrokerNode, DescribeHealthResponse, DescribeListenerResponse, DiagnoseBrokerResponse, DiskDiagnosis,
+    HealthProblem, IsrShortfall, ListenerDiagnosis, NodeProcess, PeerDiagnosis, PeerFailure, PeerStep,
+    StuckReplica,
+};
+use transport::ConnectFailure;
+
+use super::judge;
+use crate::admin::bootstrap::CallError;
+use crate::admin::client_config::ClientSecurity;
+use crate::admin::doctor::observation::{ClockOffset, Cluster, Contact, Observation, Outcome};
+use crate::admin::doctor::report::{Check, Level, Report, Verdict};
+
+const BROKERS: [i32; 3] = [1, 2, 3];
+
+fn contact(id: i32) -> Contact {
+    let listener = DescribeListenerResponse {
+        broker_id: id,
+        cluster_id: "ours".to_owned(),
+        listener: "CLIENTS".to_owned(),
+        security_protocol: "PLAINTEXT".to_owned(),
+        ..Default::default()
+    };
+    Contact {
+        address: format!("b{id}:9092"),
+        outcome: Outcome::Answered(listener, ClockOffset::default()),
+    }
+}
+
+fn healthy() -> Cluster {
+    let process = NodeProcess {
+        version: "0.2".to_owned(),
+        clock_ms: 0,
+        open_files: Some(819),
+        max_open_files: Some(1024),
+    };
+    let peer = |node_id| PeerDiagnosis {
+        node_id,
+        address: format!("n{node_id}:19092"),
+        process: Some(process.clone()),
+        ..Default::default()
+    };
+    let diagnosis = |id| DiagnoseBrokerResponse {
+        process: Some(process.clone()),
+        listeners: vec![ListenerDiagnosis {
+            name: "CLIENTS".to_owned(),
+            ..Default::default()
+        }],
+        brokers: BROKERS
+            .into_iter()
+            .filter(|other| *other != id)
+            .map(peer)
+            .collect(),
+        controllers: [101, 102, 103].map(peer).into(),
+        ..Default::default()
+    };
+    let registered = |broker_id| BrokerNode {
+        broker_id,
+        version: "0.2+dir-epochs".to_owned(),
+        ..Default::default()
+    };
+    Cluster {
+        entry: contact(1),
+        advertised: BROKERS.map(|id| (BrokerId(id), Some(contact(id)))).into(),
+        brokers: Ok(BROKERS.map(registered).into()),
+        health: Ok(DescribeHealthResponse::default()),
+        stuck: Ok(Vec::new()),
+        diagnoses: BROKERS.map(|id| (BrokerId(id), Ok(diagnosis(id)))).into(),
+    }
+}
+
+fn report(change: impl FnOnce(&mut Cluster)) -> Report {
+    let mut cluster = healthy();
+    change(&mut cluster);
+    judge(&Observation {
+        security: ClientSecurity::default(),
+        bootstrap: vec![contact(1)],
+        cluster: Some(cluster),
+    })
+}
+
+fn problems(change: impl FnOnce(&mut Cluster)) -> Vec<String> {
+    report(change)
+        .findings
+        .into_iter()
+        .map(|finding| finding.problem)
+        .collect()
+}
+
+fn diagnosis(cluster: &mut Cluster, id: i32) -> &mut DiagnoseBrokerResponse {
+    cluster
+        .diagnoses
+        .get_mut(&BrokerId(id))
+        .unwrap()
+        .as_mut()
+        .unwrap()
+}
+
+fn advertised(cluster: &mut Cluster, id: i32) -> &mut Contact {
+    cluster
+        .advertised
+        .get_mut(&BrokerId(id))
+        .unwrap()
+        .as_mut()
+        .unwrap()
+}
+
+#[test]
+fn an_open_internal_port_beside_an_authorizer_is_reported() {
+    let found = problems(|cluster| diagnosis(cluster, 2).internal_port_bypasses_acls = true);
+    let expected = "The internal listener of broker 2 requires no certificate. Anyone who can connect to it can bypass the ACLs.";
+    assert_eq!(found, [expected]);
+}
+
+/// Changes what the brokers `from` have seen of the node `to`.
+fn seen(cluster: &mut Cluster, from: &[i32], to: i32, change: impl Fn(&mut PeerDiagnosis)) {
+    for id in from {
+        let diagnosis = diagnosis(cluster, *id);
+        let peers = diagnosis.brokers.iter_mut().chain(&mut diagnosis.controllers);
+        peers.filter(|peer| peer.node_id == to).for_each(&change);
+    }
+}
+
+fn fails_at(step: PeerStep) -> impl Fn(&mut PeerDiagnosis) {
+    move |peer| {
+        peer.process = None;
+        peer.failure = Some(PeerFailure {
+            step: step.into(),
+            reason: "no".to_owned(),
+        });
+    }
+}
+
+fn health_problem<'a>(cluster: &'a mut Cluster, kind: &str) -> &'a mut HealthProblem {
+    let problems = &mut cluster.health.as_mut().unwrap().problems;
+    problems.push(HealthProblem {
+        kind: kind.to_owned(),
+        sentence: kind.to_owned(),
+        ..Default::default()
+    });
+    problems.last_mut().unwrap()
+}
+
+#[test]
+fn a_healthy_cluster_has_an_empty_report() {
+    assert_eq!(report(|_| {}), Report::default());
+}
+
+#[test]
+fn advertised_addresses_must_lead_to_their_brokers() {
+    let found = problems(|cluster| {
+        diagnosis(cluster, 1).listeners[0].falls_back_to_localhost = true;
+        if let Outcome::Answered(listener, clock) = &mut advertised(cluster, 2).outcome {
+            "theirs".clone_into(&mut listener.cluster_id);
+            clock.ahead_ms = 95_000;
+        }
+        cluster.advertised.insert(BrokerId(3), None);
+    });
+    assert_eq!(
+        found,
+        [
+            "Broker 2 advertises b2:9092: cluster theirs answers there, not ours.",
+            "Broker 3 has no listener CLIENTS: clients of that listener cannot reach its partitions.",
+            "Broker 1 listens on every interface but advertises localhost for listener CLIENTS.",
+        ]
+    );
+}
+
+#[test]
+fn a_dead_bootstrap_server_is_critical_only_without_another() {
+    for (cluster, level) in [(Some(healthy()), Level::Warning), (None, Level::Critical)] {
+        let dead = Contact {
+            outcome: Outcome::Unreachable(ConnectFailure::Refused),
+            ..contact(9)
+        };
+        let report = judge(&Observation {
+            security: ClientSecurity::default(),
+            bootstrap: vec![dead],
+            cluster,
+        });
+        assert_eq!(report.findings[0].level, level);
+    }
+}
+
+#[test]
+fn a_closed_connection_names_the_way_back_from_a_runtime_limit() {
+    let report = judge(&Observation {
+        security: ClientSecurity::default(),
+        bootstrap: vec![Contact {
+            outcome: Outcome::Unreachable(ConnectFailure::Closed),
+            ..contact(1)
+        }],
+        cluster: None,
+    });
+    let advice = &report.findings[0].next_step;
+    assert!(
+        advice.contains("ottla.dynamic.connection.limits.enable=false"),
+        "{advice}"
+    );
+}
+
+#[test]
+fn a_controller_that_some_broker_reaches_counts_for_the_quorum() {
+    let found = report(|cluster| seen(cluster, &[1, 3], 102, fails_at(PeerStep::Dns))).findings;
+    let found: Vec<_> = found.iter().map(|found| (found.check, &*found.problem)).collect();
+    assert_eq!(
+        found,
+        [(
+            Check::Dns,
+            "Brokers 1 and 3 cannot reach controller 102 at n102:19092: no."
+        )]
+    );
+}
+
+#[test]
+fn no_active_controller_is_said_unless_a_lost_majority_explains_it() {
+    let without = |ids: &[i32]| {
+        problems(|cluster| {
+            health_problem(cluster, "no-controller");
+            for id in ids {
+                seen(cluster, &BROKERS, *id, fails_at(PeerStep::Connect));
+            }
+        })
+    };
+    assert_eq!(
+        without(&[103]),
+        ["2 of 3 controllers answer, 2 needed.", "no-controller"]
+    );
+    assert_eq!(without(&[102, 103]), ["1 of 3 controllers answers, 2 needed."]);
+}
+
+#[test]
+fn a_fenced_broker_is_one_problem() {
+    let fence = |cluster: &mut Cluster| {
+        cluster.brokers.as_mut().unwrap()[2].fenced = true;
+        health_problem(cluster, "fenced-broker").broker_id = Some(3);
+    };
+    assert_eq!(
+        problems(fence),
+        ["Broker 3 is running but is fenced, so it serves no clients."]
+    );
+    let down = problems(|cluster| {
+        fence(cluster);
+        seen(cluster, &[1, 2], 3, fails_at(PeerStep::Connect));
+        cluster.diagnoses.insert(BrokerId(3), Err(CallError::TimedOut));
+    });
+    assert_eq!(down, ["fenced-broker"]);
+}
+
+#[test]
+fn partitions_below_min_isr_are_summed_up_by_topic() {
+    let found = problems(|cluster| {
+        let problem = health_problem(cluster, "under-min-isr");
+        problem.topic.push_str("orders");
+        problem.partitions = vec![3, 5];
+        problem.shortfall = Some(IsrShortfall {
+            in_sync: 1,
+            needed: 2,
+            missing: vec![2, 3],
+        });
+    });
+    assert_eq!(
+        found,
+        [
+            "orders-3 refuses acks=all: 1 in sync, 2 needed; brokers 2 and 3 are missing. 2 of the topic's \
+        partitions refuse it."
+        ]
+    );
+}
+
+#[test]
+fn what_runs_out_is_reported_from_its_threshold_on() {
+    let disk = |hours: u64| DiskDiagnosis {
+        path: "/data".to_owned(),
+        usable_bytes: hours * 3600,
+        growth_bytes_per_second: Some(1.0),
+        largest_topic: Some("logs".to_owned()),
+    };
+    let found = problems(|cluster| {
+        diagnosis(cluster, 1).disks = vec![disk(5), disk(24)];
+        diagnosis(cluster, 2).node_certificate_seconds_left = Some(-7200);
+        diagnosis(cluster, 3).node_certificate_seconds_left = Some(14 * 86_400);
+        seen(cluster, &BROKERS, 101, |peer| {
+            peer.certificate_seconds_left = Some(13 * 86_400);
+            peer.process.as_mut().unwrap().open_files = Some(820);
+        });
+    });
+    assert_eq!(
+        found,
+        [
+            "The certificate of broker 2 expired 2 h ago.",
+            "The certificate of controller 101 expires in 13 days.",
+            "The disk under /data of broker 1 is full in 5 h; largest topic: logs.",
+            "Controller 101 has 820 of 1,024 files open.",
+        ]
+    );
+}
+
+#[test]
+fn an_internal_topic_is_not_offered_for_shrinking() {
+    let found = problems(|cluster| {
+        diagnosis(cluster, 1).disks = vec![DiskDiagnosis {
+            path: "/data".to_owned(),
+            usable_bytes: 5 * 3600,
+            growth_bytes_per_second: Some(1.0),
+            largest_topic: Some(protocol::CONSUMER_OFFSETS.to_owned()),
+        }];
+    });
+    assert_eq!(found, ["The disk under /data of broker 1 is full in 5 h."]);
+}
+
+#[test]
+fn a_slow_answer_is_not_a_wrong_clock() {
+    let with_error = |error_ms| {
+        problems(|cluster| {
+            seen(cluster, &BROKERS, 101, |peer| {
+                (peer.clock_ahead_ms, peer.clock_error_ms) = (-7_000, error_ms);
+            });
+        })
+    };
+    assert_eq!(
+        with_error(10),
+        ["The clock of controller 101 is 7 s behind the cluster's."]
+    );
+    assert!(with_error(2_500).is_empty());
+}
+
+#[test]
+fn where_all_nodes_agree_this_machine_is_wrong() {
+    let found = problems(|cluster| {
+        for contact in cluster
+            .advertised
+            .values_mut()
+            .flatten()
+            .chain([&mut cluster.entry])
+        {
+            if let Outcome::Answered(_, clock) = &mut contact.outcome {
+                clock.ahead_ms = -95_000;
+            }
+        }
+    });
+    assert_eq!(
+        found,
+        ["The clock of this machine is 95 s ahead of the cluster's."]
+    );
+}
+
+#[test]
+fn the_rarer_versions_are_named() {
+    let found = problems(|cluster| {
+        "0.1".clone_into(&mut cluster.brokers.as_mut().unwrap()[2].version);
+        seen(cluster, &BROKERS, 101, |peer| {
+            "0.3".clone_into(&mut peer.process.as_mut().unwrap().version);
+        });
+    });
+    assert_eq!(
+        found,
+        ["Broker 3 runs 0.1, controller 101 runs 0.3, the others 0.2."]
+    );
+}
+
+#[test]
+fn nodes_of_an_earlier_release_could_not_be_checked() {
+    let report = report(|cluster| {
+        seen(cluster, &BROKERS, 101, |peer| peer.process = None);
+        cluster
+            .diagnoses
+            .insert(BrokerId(3), Err(CallError::Unimplemented));
+    });
+    assert_eq!(report.verdict(), Verdict::Unknown);
+    let subjects: Vec<_> = report
+        .unchecked
+        .iter()
+        .map(|unchecked| &unchecked.subject)
+        .collect();
+    assert_eq!(subjects, ["controller 101", "broker 3"]);
+}
+
+#[test]
+fn replicas_that_cannot_move_are_reported_with_the_reason() {
+    let stuck = |partition| StuckReplica {
+        topic: "orders".to_owned(),
+        partition,
+        broker_id: 2,
+        why: "no broker has space".to_owned(),
+        next_step: "Add a disk.".to_owned(),
+    };
+    let report = report(|cluster| cluster.stuck = Ok(vec![stuck(0), stuck(3)]));
+    let [finding] = &report.findings[..] else {
+        panic!("one finding for both partitions: {report:?}");
+    };
+    assert_eq!(finding.check, Check::Balance);
+    assert_eq!(
+        finding.problem,
+        "orders-0, orders-3 on broker 2 cannot move: no broker has space."
+    );
+    assert!(finding.next_step.starts_with("Add a disk."));
+}
+
+#[test]
+fn a_note_is_shown_and_leaves_the_cluster_healthy() {
+    let report = report(|cluster| {
+        health_problem(cluster, "voters");
+        let health = cluster.health.as_mut().unwrap();
+        health.notes = std::mem::take(&mut health.problems);
+    });
+    assert_eq!(report.verdict(), Verdict::Healthy);
+    assert!(report.to_string().starts_with("note [quorum] voters"), "{report}");
+    assert_eq!(report.json()["notes"][0]["level"], "note");
+}
+
+#[test]
+fn a_shared_rack_is_reported_once() {
+    let checks = |stuck: Vec<StuckReplica>| {
+        let report = report(|cluster| {
+            health_problem(cluster, "shared-rack").topic.push_str("orders");
+            cluster.stuck = Ok(stuck);
+        });
+        report
+            .findings
+            .iter()
+            .map(|found| found.check)
+            .collect::<Vec<_>>()
+    };
+    let stuck = StuckReplica {
+        topic: "orders".to_owned(),
+        why: controller::decisions::Obstacle::SharedRackBalancingOff.to_string(),
+        ..Default::default()
+    };
+    assert_eq!(checks(Vec::new()), [Check::Rack]);
+    assert_eq!(checks(vec![stuck]), [Check::Balance]);
+}

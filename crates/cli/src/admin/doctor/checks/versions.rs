@@ -1,0 +1,60 @@
+//! Checks that all nodes run the same version.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::BrokerId;
+
+use super::names::{Node, capitalized, listed};
+use super::peers::voters;
+use crate::admin::doctor::observation::Cluster;
+use crate::admin::doctor::report::{Check, Finding, Level, Report};
+
+pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
+    let brokers = match &cluster.brokers {
+        Ok(brokers) => brokers,
+        Err(error) => return report.skip("versions", error),
+    };
+    let mut versions = BTreeMap::<&str, BTreeSet<Node>>::new();
+    // A fenced broker's registration says what it ran, not what it will run.
+    for broker in brokers.iter().filter(|broker| !broker.fenced) {
+        versions
+            .entry(release(&broker.version))
+            .or_default()
+            .insert(Node::Broker(BrokerId(broker.broker_id)));
+    }
+    for (id, voter) in voters(cluster) {
+        if let Some(process) = &voter.process {
+            versions
+                .entry(release(&process.version))
+                .or_default()
+                .insert(Node::of(cluster, id));
+        }
+    }
+    let mut versions: Vec<_> = versions.into_iter().collect();
+    versions.sort_by_key(|(_, nodes)| nodes.len());
+    let [rare @ .., (usual, _)] = versions.as_slice() else {
+        return;
+    };
+    if rare.is_empty() {
+        return;
+    }
+    let rare = rare.iter().map(|(version, nodes)| {
+        let verb = if nodes.len() == 1 { "runs" } else { "run" };
+        format!("{} {verb} {version}", listed(nodes))
+    });
+    report.add(Finding {
+        level: Level::Warning,
+        check: Check::Version,
+        subject: "the cluster".to_owned(),
+        problem: format!(
+            "{}, the others {usual}.",
+            capitalized(rare.collect::<Vec<_>>().join(", "))
+        ),
+        next_step: "Finish the upgrade, controllers first; then run `ottla features upgrade`.".to_owned(),
+    });
+}
+
+/// Without build metadata, where a registration notes what the broker supports: `0.2.0+dir-epochs`.
+fn release(version: &str) -> &str {
+    version.split_once('+').map_or(version, |(release, _)| release)
+}

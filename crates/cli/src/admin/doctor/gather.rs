@@ -1,0 +1,150 @@
+//! Collects one observation of a cluster: the bootstrap servers, their advertised addresses, then every broker's
+//! diagnosis.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use futures::future::{OptionFuture, join_all};
+use protocol::BrokerId;
+use protocol::grpc::v1::{
+    AdminDescribeBalanceRequest, BrokerNode, DescribeHealthRequest, DescribeListenerRequest,
+    DiagnoseBrokerRequest, ListBrokersRequest,
+};
+
+use super::observation::{ClockOffset, Cluster, Contact, Observation, Outcome};
+use crate::admin::bootstrap::{CallError, call, connect};
+use crate::admin::{Admin, ClientConfig};
+
+/// A connection attempt, and the connection if it succeeded.
+struct Attempt {
+    contact: Contact,
+    client: Option<Admin>,
+}
+
+pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> Observation {
+    let attempts = join_all(addresses.iter().map(|address| attempt(config, address))).await;
+    let usable = attempts
+        .iter()
+        .filter_map(|Attempt { contact, client }| Some((rank(contact)?, contact, client.as_ref()?)));
+    let cluster = match usable.min_by_key(|(rank, ..)| *rank) {
+        Some((_, entry, client)) => Some(cluster(config, entry, client, &attempts).await),
+        None => None,
+    };
+    Observation {
+        security: config.security,
+        bootstrap: attempts.into_iter().map(|attempt| attempt.contact).collect(),
+        cluster,
+    }
+}
+
+/// Ranks a bootstrap server by how much it can report about its cluster. Lower is better; `None` means nothing.
+fn rank(contact: &Contact) -> Option<u8> {
+    match contact.outcome {
+        Outcome::Answered(ref listener, _) if contact.cluster_id().is_some() => {
+            Some(u8::from(listener.stale_metadata))
+        }
+        Outcome::Answered(..) => Some(2),
+        Outcome::Failed(CallError::Unimplemented) => Some(3),
+        Outcome::Failed(_) | Outcome::Unreachable(_) => None,
+    }
+}
+
+async fn attempt(config: &ClientConfig, address: &str) -> Attempt {
+    let (outcome, client) = match connect(config, address).await {
+        Ok(mut client) => (describe_listener(&mut client).await, Some(client)),
+        Err(failure) => (Outcome::Unreachable(failure), None),
+    };
+    let address = address.to_owned();
+    Attempt {
+        contact: Contact { address, outcome },
+        client,
+    }
+}
+
+async fn describe_listener(client: &mut Admin) -> Outcome {
+    let sent_ms = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_millis() as i64;
+    let sent = Instant::now();
+    match call(client.describe_listener(DescribeListenerRequest {})).await {
+        Ok(listener) => {
+            let error_ms = sent.elapsed().as_millis() as i64 / 2;
+            let ahead_ms = listener.clock_ms.saturating_sub(sent_ms + error_ms);
+            Outcome::Answered(listener, ClockOffset { ahead_ms, error_ms })
+        }
+        Err(error) => Outcome::Failed(error),
+    }
+}
+
+async fn cluster(config: &ClientConfig, entry: &Contact, client: &Admin, bootstrap: &[Attempt]) -> Cluster {
+    let brokers = call(client.clone().list_brokers(ListBrokersRequest {}))
+        .await
+        .map(|listed| listed.brokers);
+    let registered = brokers.as_deref().unwrap_or_default();
+    let advertised = advertised_addresses(entry, registered)
+        .into_iter()
+        .map(async |(id, address)| {
+            let tried = address.as_deref().map(|address| attempt(config, address));
+            (id, OptionFuture::from(tried).await)
+        });
+    let advertised = join_all(advertised).await;
+
+    // Query a broker directly if possible, since the internal ports may be broken. Otherwise forward the request over
+    // the internal ports, since its client port may be broken.
+    let direct: BTreeMap<BrokerId, &Admin> = advertised
+        .iter()
+        .filter_map(|(_, attempt)| attempt.as_ref())
+        .chain(bootstrap)
+        .filter(|attempt| attempt.contact.cluster_mismatch(entry).is_none())
+        .filter_map(|attempt| attempt.contact.broker_id().zip(attempt.client.as_ref()))
+        .collect();
+    let ids = registered.iter().map(|broker| BrokerId(broker.broker_id));
+    let ids: BTreeSet<BrokerId> = ids.chain(direct.keys().copied()).collect();
+    let diagnoses = ids.into_iter().map(async |id| {
+        let mut client = direct.get(&id).copied().unwrap_or(client).clone();
+        let request = DiagnoseBrokerRequest { broker_id: id.get() };
+        (id, call(client.diagnose_broker(request)).await)
+    });
+    let health = async { call(client.clone().describe_health(DescribeHealthRequest {})).await };
+    let balance = async {
+        call(
+            client
+                .clone()
+                .admin_describe_balance(AdminDescribeBalanceRequest {}),
+        )
+        .await
+    };
+    let (diagnoses, health, balance) = tokio::join!(join_all(diagnoses), health, balance);
+    let contacts = advertised
+        .into_iter()
+        .map(|(id, attempt)| (id, attempt.map(|attempt| attempt.contact)));
+    Cluster {
+        entry: entry.clone(),
+        advertised: contacts.collect(),
+        brokers,
+        health,
+        stuck: balance.map(|response| response.balance.unwrap_or_default().stuck),
+        diagnoses: diagnoses.into_iter().collect(),
+    }
+}
+
+fn advertised_addresses(entry: &Contact, registered: &[BrokerNode]) -> Vec<(BrokerId, Option<String>)> {
+    if let Some(listener) = entry.listener() {
+        let brokers = listener.brokers.iter();
+        return brokers
+            .map(|broker| (BrokerId(broker.broker_id), broker.address.clone()))
+            .collect();
+    }
+    // An older release does not report the listener's name, so it is known only if there is a single candidate.
+    registered
+        .iter()
+        .filter(|broker| !broker.fenced && broker.listeners.len() == 1)
+        .map(|broker| {
+            (
+                BrokerId(broker.broker_id),
+                broker.listeners.values().next().cloned(),
+            )
+        })
+        .collect()
+}

@@ -1,0 +1,66 @@
+//! `ottla doctor`: connects as a client does, asks every node, and says what is wrong and what to do.
+//!
+//! `gather` does all I/O and yields an `Observation`; `judge` is a pure function from that to a `Report`.
+
+mod checks;
+mod gather;
+mod observation;
+mod report;
+
+use std::{io::Write, process::ExitCode, time::Duration};
+
+use super::bootstrap::{Bootstrap, block_on};
+use checks::judge;
+use gather::gather;
+use report::{Report, Verdict};
+
+use crate::printable::eprint_line;
+
+/// The arguments of `ottla doctor`.
+#[derive(Debug, clap::Args)]
+pub struct Doctor {
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+    /// Print the report as one JSON object.
+    #[arg(long)]
+    json: bool,
+    /// Seconds between the two checks. A problem is reported only if both find it.
+    // Brokers share an answer for a second: sooner than that, the second look would be the first again.
+    #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    interval: u64,
+}
+
+impl Doctor {
+    /// Runs the command and returns its exit code.
+    pub fn run(self) -> ExitCode {
+        match self.examine() {
+            Ok(report) => {
+                let text = if self.json {
+                    crate::printable::printable_json(&report.json())
+                } else {
+                    report.to_string()
+                };
+                // A broken pipe, as with `| head`, is not a failure.
+                let _ = writeln!(std::io::stdout(), "{text}");
+                report.verdict().into()
+            }
+            // Other commands fail with exit code 1, but here 1 means that the cluster has a problem.
+            Err(error) => {
+                eprint_line!("ottla: {}", crate::error_message(&error));
+                Verdict::Unknown.into()
+            }
+        }
+    }
+
+    fn examine(&self) -> anyhow::Result<Report> {
+        let (addresses, config) = (self.bootstrap.addresses()?, self.bootstrap.client_config()?);
+        block_on(async {
+            let first = judge(&gather(&config, &addresses).await);
+            if first.verdict() == Verdict::Healthy {
+                return first;
+            }
+            tokio::time::sleep(Duration::from_secs(self.interval)).await;
+            judge(&gather(&config, &addresses).await).confirmed_by(&first)
+        })
+    }
+}

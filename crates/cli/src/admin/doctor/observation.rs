@@ -1,0 +1,96 @@
+//! The data collected in one pass over a cluster.
+
+use std::collections::BTreeMap;
+
+use protocol::BrokerId;
+use protocol::grpc::v1::{
+    BrokerNode, DescribeHealthResponse, DescribeListenerResponse, DiagnoseBrokerResponse, StuckReplica,
+};
+use transport::ConnectFailure;
+
+use crate::admin::bootstrap::CallError;
+use crate::admin::client_config::ClientSecurity;
+
+#[derive(Clone, Debug)]
+pub(super) struct Observation {
+    pub(super) security: ClientSecurity,
+    pub(super) bootstrap: Vec<Contact>,
+    /// `None` if no bootstrap server accepted this client.
+    pub(super) cluster: Option<Cluster>,
+}
+
+/// An address that this machine has tried.
+#[derive(Clone, Debug)]
+pub(super) struct Contact {
+    pub(super) address: String,
+    pub(super) outcome: Outcome,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Outcome {
+    Unreachable(ConnectFailure),
+    Failed(CallError),
+    /// The broker responded. Includes its clock's offset from this machine's.
+    Answered(DescribeListenerResponse, ClockOffset),
+}
+
+/// How far one clock is ahead of another, give or take `error_ms`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ClockOffset {
+    pub(super) ahead_ms: i64,
+    pub(super) error_ms: i64,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Cluster {
+    /// The bootstrap server that was asked about the cluster.
+    pub(super) entry: Contact,
+    /// Each broker's advertised address. `None` if the broker lacks the listener.
+    pub(super) advertised: BTreeMap<BrokerId, Option<Contact>>,
+    pub(super) brokers: Result<Vec<BrokerNode>, CallError>,
+    pub(super) health: Result<DescribeHealthResponse, CallError>,
+    /// Moves of replicas that cannot start or finish.
+    pub(super) stuck: Result<Vec<StuckReplica>, CallError>,
+    pub(super) diagnoses: BTreeMap<BrokerId, Result<DiagnoseBrokerResponse, CallError>>,
+}
+
+impl Contact {
+    pub(super) fn listener(&self) -> Option<&DescribeListenerResponse> {
+        match &self.outcome {
+            Outcome::Answered(listener, _) => Some(listener),
+            Outcome::Unreachable(_) | Outcome::Failed(_) => None,
+        }
+    }
+
+    pub(super) fn broker_id(&self) -> Option<BrokerId> {
+        self.listener().map(|listener| BrokerId(listener.broker_id))
+    }
+
+    pub(super) fn cluster_id(&self) -> Option<&str> {
+        let id = self.listener()?.cluster_id.as_str();
+        (!id.is_empty()).then_some(id)
+    }
+
+    /// The ids of this one's cluster and of the other's, where both are known and differ.
+    pub(super) fn cluster_mismatch<'a>(&'a self, other: &'a Self) -> Option<(&'a str, &'a str)> {
+        self.cluster_id()
+            .zip(other.cluster_id())
+            .filter(|(one, other)| one != other)
+    }
+}
+
+impl Cluster {
+    /// The diagnoses that were received.
+    pub(super) fn diagnosed(&self) -> impl Iterator<Item = (BrokerId, &DiagnoseBrokerResponse)> {
+        self.diagnoses
+            .iter()
+            .filter_map(|(id, diagnosis)| Some((*id, diagnosis.as_ref().ok()?)))
+    }
+
+    /// Whether the broker is fenced and unresponsive. Further failures to reach it are then not reported separately.
+    pub(super) fn is_down(&self, id: BrokerId) -> bool {
+        let mut brokers = self.brokers.iter().flatten();
+        brokers.any(|broker| broker.broker_id == id.get() && broker.fenced)
+            && !matches!(self.diagnoses.get(&id), Some(Ok(_)))
+    }
+}

@@ -1,0 +1,123 @@
+//! `ottla features`: shows and changes the finalized feature levels.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, bail};
+use protocol::grpc::v1::{AdminUpdateFeaturesRequest, DescribeFeaturesRequest, WantedLevel};
+
+use super::{Target, answer, check, failure, output::Rows, pairs};
+use crate::printable::print_line;
+
+/// Show and change the feature levels that the cluster has agreed on.
+#[derive(Debug, clap::Args)]
+pub struct Features {
+    #[command(subcommand)]
+    action: Action,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Show the finalized feature levels and the levels that this broker supports.
+    #[command(after_help = "Example:\n  ottla features describe")]
+    Describe,
+    /// Finalize feature levels, by default the highest that the broker supports. Only transaction.version can be
+    /// downgraded afterwards.
+    #[command(after_help = "Example:\n  ottla features upgrade --dry-run")]
+    Upgrade {
+        /// Upgrade only this feature, such as metadata.version=2. May be repeated.
+        #[arg(long = "feature", value_name = "NAME=LEVEL")]
+        features: Vec<String>,
+        /// Validate the upgrade without applying it.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Lower a feature level. Only transaction.version supports this.
+    #[command(after_help = "Example:\n  ottla features downgrade --feature transaction.version=0")]
+    Downgrade {
+        /// The feature and its new level, such as transaction.version=0.
+        #[arg(long = "feature", value_name = "NAME=LEVEL", required = true)]
+        features: Vec<String>,
+        /// Validate the downgrade without applying it.
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+impl Features {
+    /// Runs the command and returns its exit code.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let format = self.target.output;
+        match self.action {
+            Action::Describe => self.target.run(async |mut client| {
+                let described = answer(client.describe_features(DescribeFeaturesRequest {}).await)?;
+                let mut rows = Rows::new(["feature", "finalized", "lowest known", "highest known"]);
+                for feature in described.features {
+                    rows.push([
+                        feature.name.into(),
+                        feature.finalized_level.into(),
+                        feature.min_supported_level.into(),
+                        feature.max_supported_level.into(),
+                    ]);
+                }
+                rows.print(format);
+                Ok(ExitCode::SUCCESS)
+            }),
+            Action::Upgrade { features, dry_run } => {
+                finalize(&self.target, request(&features, dry_run, Direction::Up)?)
+            }
+            Action::Downgrade { features, dry_run } => {
+                finalize(&self.target, request(&features, dry_run, Direction::Down)?)
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Direction {
+    Up,
+    Down,
+}
+
+fn request(
+    features: &[String],
+    validate_only: bool,
+    direction: Direction,
+) -> anyhow::Result<AdminUpdateFeaturesRequest> {
+    let levels = pairs(features)?.into_iter().map(wanted);
+    Ok(AdminUpdateFeaturesRequest {
+        levels: levels.collect::<anyhow::Result<_>>()?,
+        validate_only,
+        allow_downgrade: direction == Direction::Down,
+    })
+}
+
+fn finalize(target: &Target, request: AdminUpdateFeaturesRequest) -> anyhow::Result<ExitCode> {
+    let done = if request.validate_only {
+        "can be finalized"
+    } else {
+        "finalized"
+    };
+    target.run(async |mut client| {
+        let updated = answer(client.admin_update_features(request).await)?;
+        check(updated.error.as_ref())?;
+        let refused = updated
+            .features
+            .iter()
+            .find_map(|feature| failure(feature.error.as_ref()));
+        if let Some(why) = refused {
+            bail!("nothing was changed: {why}");
+        }
+        print_line!("{done}");
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+fn wanted((name, level): (String, String)) -> anyhow::Result<WantedLevel> {
+    let level = level
+        .trim()
+        .parse()
+        .with_context(|| format!("{level:?} is not a valid level of {name}: expected a number"))?;
+    Ok(WantedLevel { name, level })
+}

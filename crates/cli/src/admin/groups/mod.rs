@@ -1,0 +1,268 @@
+//! `ottla groups`: list, describe, lag, reset offsets, delete.
+
+mod reset;
+
+use std::process::ExitCode;
+
+use protocol::ErrorCode;
+use protocol::grpc::v1::{
+    AdminDeleteGroupsRequest, DescribeGroupRequest, DescribeGroupResponse, GroupMember, KafkaError,
+    ListGroupsRequest,
+};
+use serde_json::Value;
+
+use super::{Admin, Format, Target, answer, assigned, failure, incomplete, or_none, output::Rows};
+use crate::printable::eprint_line;
+
+/// The number of groups described concurrently. Each request takes seconds while a partition has no leader.
+const MAX_CONCURRENT_REQUESTS: usize = 32;
+
+/// Arguments of `ottla groups`.
+#[derive(Debug, clap::Args)]
+pub struct Groups {
+    #[command(subcommand)]
+    action: Action,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// List all consumer groups in the cluster.
+    #[command(after_help = "Example:\n  ottla groups list --state Stable")]
+    List {
+        /// Only groups in this state: Empty, Stable, Dead; PreparingRebalance, CompletingRebalance (classic protocol);
+        /// Assigning, Reconciling (KIP-848).
+        #[arg(long = "state", value_name = "STATE")]
+        states: Vec<String>,
+        /// Only groups that use this protocol: classic or consumer (KIP-848).
+        #[arg(long = "type", value_name = "TYPE")]
+        types: Vec<String>,
+    },
+    /// Show group members and their assigned partitions.
+    #[command(after_help = "Example:\n  ottla groups describe billing")]
+    Describe {
+        /// The group ids.
+        #[arg(required = true)]
+        groups: Vec<String>,
+    },
+    /// Show the committed offset and the lag of each partition.
+    #[command(after_help = "Example:\n  ottla groups lag billing")]
+    Lag {
+        /// The group ids. Default: all groups.
+        groups: Vec<String>,
+    },
+    /// Reset a group's committed offsets. Without --execute, this is a dry run.
+    #[command(
+        after_help = "Example:\n  ottla groups reset-offsets billing --topic orders --to-earliest --execute"
+    )]
+    ResetOffsets(reset::ResetOffsets),
+    /// Delete empty groups and their committed offsets.
+    #[command(after_help = "Example:\n  ottla groups delete billing")]
+    Delete {
+        /// The group ids.
+        #[arg(required = true)]
+        groups: Vec<String>,
+    },
+}
+
+impl Groups {
+    /// Runs the command and returns its exit code.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let format = self.target.output;
+        match self.action {
+            Action::List { states, types } => self.target.run(async |mut client| {
+                let reply = answer(client.list_groups(ListGroupsRequest { states, types }).await)?;
+                let mut rows = Rows::new(["group", "type", "state", "protocol type", "coordinator"]);
+                for group in reply.groups {
+                    rows.push([
+                        group.group_id.into(),
+                        group.group_type.into(),
+                        group.state.into(),
+                        or_none(group.protocol_type),
+                        group.coordinator.into(),
+                    ]);
+                }
+                rows.print(format);
+                Ok(incomplete(&reply.unavailable))
+            }),
+            Action::Describe { groups } => self.target.run(async |client| {
+                let (found, code) = describe(&client, groups, Missing::Fails).await?;
+                print_members(found, format);
+                Ok(code)
+            }),
+            Action::Lag { groups } => self.target.run(async |mut client| {
+                let mut code = ExitCode::SUCCESS;
+                let (names, missing) = if groups.is_empty() {
+                    let listed = answer(client.list_groups(ListGroupsRequest::default()).await)?;
+                    code = incomplete(&listed.unavailable);
+                    let names = listed.groups.into_iter().map(|group| group.group_id);
+                    (names.collect(), Missing::IsGone)
+                } else {
+                    (groups, Missing::Fails)
+                };
+                let (found, described) = describe(&client, names, missing).await?;
+                print_lag(found, format);
+                Ok(if described == ExitCode::SUCCESS {
+                    code
+                } else {
+                    described
+                })
+            }),
+            Action::ResetOffsets(reset) => {
+                let request = reset.request()?;
+                self.target
+                    .run(async |mut client| reset::run(&mut client, request, format).await)
+            }
+            Action::Delete { groups } => self.target.run(async |mut client| {
+                let request = AdminDeleteGroupsRequest { group_ids: groups };
+                let reply = answer(client.admin_delete_groups(request).await)?;
+                let mut rows = Rows::new(["group"]);
+                let mut code = ExitCode::SUCCESS;
+                for group in reply.groups {
+                    if let Some(sentence) = failure(group.error.as_ref()) {
+                        eprint_line!("ottla: {}: {sentence}", group.group_id);
+                        code = ExitCode::FAILURE;
+                    } else {
+                        rows.push([group.group_id.into()]);
+                    }
+                }
+                rows.print(format);
+                Ok(code)
+            }),
+        }
+    }
+}
+
+/// How to handle a group that does not exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Missing {
+    /// The user named the group, so this is an error.
+    Fails,
+    /// The group was just listed and has since been deleted.
+    IsGone,
+}
+
+/// Describes each group. Failures go to standard error and set the exit code.
+async fn describe(
+    client: &Admin,
+    groups: Vec<String>,
+    missing: Missing,
+) -> anyhow::Result<(Vec<DescribeGroupResponse>, ExitCode)> {
+    let mut found = Vec::with_capacity(groups.len());
+    let mut code = ExitCode::SUCCESS;
+    for some in groups.chunks(MAX_CONCURRENT_REQUESTS) {
+        let asked: Vec<_> = some
+            .iter()
+            .map(|group_id| {
+                let mut client = client.clone();
+                let request = DescribeGroupRequest {
+                    group_id: group_id.clone(),
+                };
+                tokio::spawn(async move { client.describe_group(request).await })
+            })
+            .collect();
+        for (group_id, reply) in some.iter().zip(asked) {
+            let reply = answer(reply.await?)?;
+            let is_gone = reply.error.as_ref().is_some_and(is_not_found);
+            if is_gone && missing == Missing::IsGone {
+                continue;
+            }
+            if let Some(sentence) = failure(reply.error.as_ref()) {
+                eprint_line!("ottla: {group_id}: {sentence}");
+                code = ExitCode::FAILURE;
+            } else {
+                found.push(reply);
+            }
+        }
+    }
+    Ok((found, code))
+}
+
+fn is_not_found(error: &KafkaError) -> bool {
+    error.code == i32::from(ErrorCode::GroupIdNotFound.code())
+}
+
+fn print_members(groups: Vec<DescribeGroupResponse>, format: Format) {
+    let mut rows = Rows::new([
+        "group",
+        "type",
+        "state",
+        "protocol",
+        "epoch",
+        "assigned epoch",
+        "coordinator",
+        "member",
+        "member epoch",
+        "instance",
+        "client",
+        "host",
+        "assignment",
+        "target",
+    ]);
+    for group in groups {
+        let members: Vec<[Value; 7]> = if group.members.is_empty() {
+            vec![[const { Value::Null }; 7]]
+        } else {
+            group.members.iter().map(of_member).collect()
+        };
+        for [member, epoch, instance, client, host, assignment, target] in members {
+            rows.push([
+                group.group_id.clone().into(),
+                group.group_type.clone().into(),
+                group.state.clone().into(),
+                or_none(group.protocol.clone()),
+                group.group_epoch.into(),
+                group.assignment_epoch.into(),
+                group.coordinator.into(),
+                member,
+                epoch,
+                instance,
+                client,
+                host,
+                assignment,
+                target,
+            ]);
+        }
+    }
+    rows.print(format);
+}
+
+/// The member's id, epoch, instance id, client, host, assignment and target assignment.
+fn of_member(member: &GroupMember) -> [Value; 7] {
+    [
+        member.member_id.clone().into(),
+        member.member_epoch.into(),
+        or_none(member.instance_id.clone()),
+        member.client_id.clone().into(),
+        member.client_host.clone().into(),
+        or_none(assigned(&member.assignment)),
+        or_none(assigned(&member.target_assignment)),
+    ]
+}
+
+fn print_lag(groups: Vec<DescribeGroupResponse>, format: Format) {
+    let mut rows = Rows::new([
+        "group",
+        "topic",
+        "partition",
+        "committed offset",
+        "end offset",
+        "lag",
+        "member",
+    ]);
+    for group in groups {
+        for offset in group.offsets {
+            rows.push([
+                group.group_id.clone().into(),
+                offset.topic.into(),
+                offset.partition.into(),
+                offset.committed_offset.into(),
+                offset.end_offset.into(),
+                offset.lag.into(),
+                or_none(offset.member_id),
+            ]);
+        }
+    }
+    rows.print(format);
+}

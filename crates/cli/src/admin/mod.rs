@@ -1,0 +1,240 @@
+//! Code shared by the gRPC admin commands, such as `ottla topics`, `groups`, `configs` and `acls`.
+
+mod acls;
+mod balance;
+mod bootstrap;
+mod brokers;
+mod client_config;
+mod cluster;
+mod configs;
+mod doctor;
+mod features;
+mod full_disks;
+mod groups;
+mod leaders;
+mod login;
+mod login_check;
+mod output;
+mod partitions;
+mod quorum;
+mod quotas;
+pub mod timestamp;
+mod top;
+mod topics;
+mod transactions;
+mod units;
+mod users;
+
+use std::{
+    future::Future,
+    io::{BufRead, IsTerminal},
+    path::PathBuf,
+    process::ExitCode,
+    time::Duration,
+};
+
+use anyhow::{Context, bail};
+use protocol::grpc::v1::{AssignedTopic, KafkaError, admin_client::AdminClient};
+use serde_json::Value;
+use tonic::Code;
+use transport::Dialer;
+
+pub use acls::Acls;
+pub use balance::Balance;
+pub use brokers::Brokers;
+use client_config::ClientConfig;
+pub use cluster::Cluster;
+pub use configs::Configs;
+pub use doctor::Doctor;
+pub use features::Features;
+pub(crate) use full_disks::full_disks_of_leaders;
+pub use groups::Groups;
+pub use leaders::Leaders;
+use login::AuthenticatedChannel;
+
+use crate::printable::eprint_line;
+pub(crate) use output::Format;
+pub use partitions::Partitions;
+pub use quorum::QuorumCommand;
+pub use quotas::Quotas;
+pub use top::Top;
+pub use topics::Topics;
+pub use transactions::Transactions;
+pub use users::Users;
+
+/// The connection and output options of the admin commands.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Target {
+    /// Client ports of one or more brokers, as host:port,host:port. The first one that has contact with the controllers is used.
+    #[arg(
+        long,
+        env = "OTTLA_BOOTSTRAP_SERVER",
+        default_value = "localhost:9092",
+        global = true
+    )]
+    pub(crate) bootstrap_server: String,
+    /// The output format.
+    #[arg(long, value_enum, default_value_t = Format::Table, global = true)]
+    pub(crate) output: Format,
+    /// A client properties file for a secured cluster, as used by Kafka's tools (security.protocol,
+    /// ssl.truststore.location, sasl.mechanism, sasl.jaas.config).
+    #[arg(long, value_name = "FILE", env = "OTTLA_COMMAND_CONFIG", global = true)]
+    pub(crate) command_config: Option<PathBuf>,
+}
+
+/// An admin client that authenticates every call.
+type Admin = AdminClient<AuthenticatedChannel>;
+
+impl Target {
+    /// Connects to the first broker that has current metadata, or else to the first reachable one.
+    async fn connect(&self) -> anyhow::Result<Admin> {
+        let config = self.command_config.as_deref().map(ClientConfig::read);
+        let ClientConfig { dialer, login, .. } = config.transpose()?.unwrap_or_default();
+        let addresses = self.bootstrap_server.split(',').map(str::trim);
+        let addresses: Vec<&str> = addresses.filter(|address| !address.is_empty()).collect();
+        let (mut last, mut fallback) = (None, None);
+        for &address in &addresses {
+            let endpoint = Dialer::endpoint(address)
+                .with_context(|| format!("{address:?} is not host:port"))?
+                .connect_timeout(Duration::from_secs(3))
+                .timeout(Duration::from_secs(90));
+            match dialer.connect(&endpoint).await {
+                Ok(channel) => {
+                    let client = AdminClient::new(AuthenticatedChannel::new(channel, login.clone()));
+                    let mut client = client.max_decoding_message_size(64 << 20);
+                    if addresses.len() == 1 || !bootstrap::should_try_another(&mut client).await {
+                        return Ok(client);
+                    }
+                    fallback.get_or_insert(client);
+                }
+                Err(error) => last = Some((address, error)),
+            }
+        }
+        if let Some(client) = fallback {
+            return Ok(client);
+        }
+        match last {
+            Some((address, error)) => Err(error).with_context(|| {
+                format!(
+                    "no broker can be reached at {} (tried {address} last): is the cluster running?",
+                    self.bootstrap_server
+                )
+            }),
+            None => bail!("--bootstrap-server names no broker"),
+        }
+    }
+
+    /// Connects and runs `call` to completion.
+    fn run<T, F, Fut>(&self, call: F) -> anyhow::Result<T>
+    where
+        F: FnOnce(Admin) -> Fut,
+        Fut: Future<Output = anyhow::Result<T>>,
+    {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .context("cannot start the runtime")?
+            .block_on(async { call(self.connect().await?).await })
+    }
+}
+
+/// Unwraps a response, or turns its error status into a readable message.
+fn answer<T>(result: Result<tonic::Response<T>, tonic::Status>) -> anyhow::Result<T> {
+    match result {
+        Ok(response) => Ok(response.into_inner()),
+        Err(status) if status.code() == Code::Unauthenticated => {
+            bail!(
+                "{}: pass a file with your credentials to --command-config",
+                status.message()
+            )
+        }
+        // The error came from the transport, not from the broker.
+        Err(status) if std::error::Error::source(&status).is_some() => bail!(
+            "the connection closed before a response arrived ({}): if the port requires TLS, pass --command-config a file \
+             with security.protocol and the ssl.* settings",
+            status.message()
+        ),
+        Err(status) => bail!("{}", status.message()),
+    }
+}
+
+/// The Kafka error name and message, or `None` on success.
+fn failure(error: Option<&KafkaError>) -> Option<String> {
+    let error = error.filter(|error| error.code != 0)?;
+    let name = i16::try_from(error.code)
+        .ok()
+        .and_then(protocol::ErrorCode::from_code)
+        .map_or_else(|| format!("error {}", error.code), |code| code.name().to_owned());
+    Some(if error.message.is_empty() {
+        name
+    } else {
+        format!("{name}: {}", error.message)
+    })
+}
+
+/// Fails with the error's message if there is an error.
+fn check(error: Option<&KafkaError>) -> anyhow::Result<()> {
+    failure(error).map_or(Ok(()), |sentence| bail!("{sentence}"))
+}
+
+/// Fails unless the user confirms the data loss that was just described.
+pub fn confirm(yes: bool) -> anyhow::Result<()> {
+    if yes {
+        return Ok(());
+    }
+    let input = std::io::stdin();
+    if !input.is_terminal() {
+        bail!("nothing was changed: pass --yes to accept the data loss");
+    }
+    std::io::Write::write_all(&mut std::io::stderr(), b"Do you accept the loss? Type yes: ")?;
+    let mut said = String::new();
+    input.lock().read_line(&mut said)?;
+    if said.trim() != "yes" {
+        bail!("nothing is changed");
+    }
+    Ok(())
+}
+
+/// Reads `key=value` arguments.
+pub(super) fn pairs(settings: &[String]) -> anyhow::Result<Vec<(String, String)>> {
+    settings
+        .iter()
+        .map(|setting| match setting.split_once('=') {
+            Some((key, value)) => Ok((key.trim().to_owned(), value.to_owned())),
+            None => bail!("{setting:?} is not of the form key=value"),
+        })
+        .collect()
+}
+
+/// `topic:0,1 other:3`.
+fn assigned(topics: &[AssignedTopic]) -> String {
+    let topic = |topic: &AssignedTopic| {
+        let partitions: Vec<String> = topic.partitions.iter().map(ToString::to_string).collect();
+        format!("{}:{}", topic.topic, partitions.join(","))
+    };
+    topics.iter().map(topic).collect::<Vec<_>>().join(" ")
+}
+
+/// Reports the brokers whose results are missing from a list.
+fn incomplete(unavailable: &[String]) -> ExitCode {
+    for broker in unavailable {
+        eprint_line!("ottla: the list is not complete: {broker}");
+    }
+    if unavailable.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}
+
+/// Names the brokers whose full disks block a replica move.
+fn lacking_room(brokers: &[i32]) -> String {
+    let full = brokers
+        .iter()
+        .map(|id| format!("the disk of broker {id} is full"));
+    full.collect::<Vec<_>>().join(", ")
+}
+
+fn or_none(text: String) -> Value {
+    if text.is_empty() { Value::Null } else { text.into() }
+}

@@ -1,0 +1,312 @@
+//! `ottla partitions`: reassigns replicas, shows reassignment progress, and recovers offline partitions.
+
+mod plan;
+mod recover;
+
+use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, time::Duration};
+
+use anyhow::{bail, ensure};
+use protocol::grpc::v1::{
+    AdminAlterReassignmentsRequest, DescribeTopicsRequest, ListReassignmentsRequest, PartitionTarget,
+    Reassignment,
+};
+use serde_json::Value;
+
+use super::balance::{explanation, stuck_lines, stuck_replicas};
+use super::{Admin, Format, Target, answer, check, failure, lacking_room, or_none, output::Rows};
+use crate::printable::eprint_line;
+
+/// The interval between the two samples from which the transfer rate is computed.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Arguments of `ottla partitions`.
+#[derive(Debug, clap::Args)]
+pub struct Partitions {
+    #[command(subcommand)]
+    action: Action,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Reassign one partition with --topic, --partition and --to, or several with --plan.
+    #[command(after_help = "Example:\n  ottla partitions reassign --topic orders --partition 0 --to 2,3,4")]
+    Reassign {
+        /// The partition's topic.
+        #[arg(long, requires_all = ["partition", "to"], conflicts_with = "plan")]
+        topic: Option<String>,
+        /// The partition.
+        #[arg(long, requires = "topic")]
+        partition: Option<i32>,
+        /// The brokers for the new replicas, with the preferred leader first.
+        #[arg(long, value_name = "ID,ID…", value_delimiter = ',', requires = "topic")]
+        to: Vec<i32>,
+        /// A reassignment JSON file in the format of kafka-reassign-partitions.
+        #[arg(long, value_name = "FILE", required_unless_present = "topic")]
+        plan: Option<PathBuf>,
+    },
+    /// Show reassignments in progress: data copied, transfer rate and estimated time left.
+    #[command(after_help = "Example:\n  ottla partitions status orders")]
+    Status {
+        /// Only these topics.
+        topics: Vec<String>,
+    },
+    /// Cancel reassignments and restore the original replicas.
+    #[command(after_help = "Example:\n  ottla partitions cancel orders --partition 0")]
+    Cancel {
+        /// The topic. Without --partition, all of its reassignments are cancelled.
+        #[arg(required_unless_present = "all")]
+        topic: Option<String>,
+        /// The partition.
+        #[arg(long, requires = "topic")]
+        partition: Option<i32>,
+        /// Cancel all reassignments.
+        #[arg(long, conflicts_with = "topic")]
+        all: bool,
+    },
+    /// Let the balancer move replicas that were pinned by `reassign` or `cancel`.
+    #[command(after_help = "Example:\n  ottla partitions unpin orders")]
+    Unpin {
+        /// The topic. Without --partition, all of its partitions are unpinned.
+        topic: String,
+        /// The partition.
+        #[arg(long)]
+        partition: Option<i32>,
+    },
+    /// Recover offline partitions whose complete replicas are permanently lost, by electing the most complete remaining
+    /// replica. Shows the possible data loss first.
+    #[command(after_help = "Example:\n  ottla partitions recover orders --partition 0")]
+    Recover(recover::Recover),
+}
+
+impl Partitions {
+    /// Runs the command and returns its exit code.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let format = self.target.output;
+        match self.action {
+            Action::Reassign {
+                topic,
+                partition,
+                to,
+                plan,
+            } => {
+                let wishes = match (topic, partition, plan) {
+                    (Some(topic), Some(partition), None) => vec![PartitionTarget {
+                        topic,
+                        partition,
+                        replicas: to,
+                        replication_factor: None,
+                        unpin: false,
+                    }],
+                    (_, _, Some(plan)) => plan::read(&plan)?,
+                    _ => bail!("name a partition with --topic, --partition and --to, or a file with --plan"),
+                };
+                self.target
+                    .run(async |client| alter(client, wishes, format).await)
+            }
+            Action::Status { topics } => self
+                .target
+                .run(async |client| status(client, topics, format).await),
+            Action::Cancel { topic, partition, .. } => self.target.run(async |mut client| {
+                let topics = topic.into_iter().collect();
+                let listed = answer(
+                    client
+                        .list_reassignments(ListReassignmentsRequest { topics })
+                        .await,
+                )?;
+                let wishes: Vec<_> = listed
+                    .reassignments
+                    .into_iter()
+                    .filter(|moved| partition.is_none_or(|partition| partition == moved.partition))
+                    .map(|moved| PartitionTarget {
+                        topic: moved.topic,
+                        partition: moved.partition,
+                        ..PartitionTarget::default()
+                    })
+                    .collect();
+                ensure!(!wishes.is_empty(), "no matching reassignment is in progress");
+                alter(client, wishes, format).await
+            }),
+            Action::Unpin { topic, partition } => self
+                .target
+                .run(async |client| unpin(client, topic, partition, format).await),
+            Action::Recover(recover) => self.target.run(async |client| recover.run(client, format).await),
+        }
+    }
+}
+
+async fn unpin(
+    mut client: Admin,
+    topic: String,
+    partition: Option<i32>,
+    format: Format,
+) -> anyhow::Result<ExitCode> {
+    let partitions = if let Some(partition) = partition {
+        vec![partition]
+    } else {
+        let names = vec![topic.clone()];
+        let response = answer(client.describe_topics(DescribeTopicsRequest { names }).await)?;
+        let described = response.topics.into_iter().next().unwrap_or_default();
+        check(described.error.as_ref())?;
+        described.partitions.iter().map(|found| found.partition).collect()
+    };
+    let target = |partition| PartitionTarget {
+        topic: topic.clone(),
+        partition,
+        replicas: Vec::new(),
+        // An older broker rejects this; without it, it would cancel the partition's reassignment.
+        replication_factor: Some(-1),
+        unpin: true,
+    };
+    alter(client, partitions.into_iter().map(target).collect(), format).await
+}
+
+/// Submits reassignments and prints the result for each partition.
+pub(super) async fn alter(
+    mut client: Admin,
+    partitions: Vec<PartitionTarget>,
+    format: Format,
+) -> anyhow::Result<ExitCode> {
+    let request = AdminAlterReassignmentsRequest {
+        partitions: partitions.clone(),
+        allow_replication_factor_change: true,
+    };
+    let reply = answer(client.admin_alter_reassignments(request).await)?;
+    let mut rows = Rows::new(["topic", "partition", "result"]);
+    let mut code = ExitCode::SUCCESS;
+    let mut accepted = BTreeSet::new();
+    for (wish, error) in partitions.into_iter().zip(reply.results) {
+        let result = match failure(Some(&error)) {
+            None if wish.unpin => "unpinned".to_owned(),
+            None if wish.replicas.is_empty() && wish.replication_factor.is_none() => "cancelled".to_owned(),
+            None => {
+                accepted.insert((wish.topic.clone(), wish.partition));
+                "accepted".to_owned()
+            }
+            Some(sentence) => {
+                code = ExitCode::FAILURE;
+                sentence
+            }
+        };
+        rows.push([wish.topic.into(), wish.partition.into(), result.into()]);
+    }
+    rows.print(format);
+    if !accepted.is_empty() {
+        let mut stuck = stuck_replicas(&mut client).await;
+        stuck.retain(|stuck| accepted.contains(&(stuck.topic.clone(), stuck.partition)));
+        for line in stuck_lines(&stuck) {
+            eprint_line!("ottla: {line}");
+        }
+    }
+    Ok(code)
+}
+
+async fn status(mut client: Admin, topics: Vec<String>, format: Format) -> anyhow::Result<ExitCode> {
+    let request = ListReassignmentsRequest { topics };
+    let before = answer(client.list_reassignments(request.clone()).await)?.reassignments;
+    let mut rows = Rows::new([
+        "topic",
+        "partition",
+        "to",
+        "adding",
+        "removing",
+        "copied bytes",
+        "of bytes",
+        "bytes a second",
+        "seconds left",
+        "waits for room",
+        "blocked by",
+    ]);
+    if !before.is_empty() {
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        let now = answer(client.list_reassignments(request).await)?.reassignments;
+        let stuck = stuck_replicas(&mut client).await;
+        for moved in now {
+            let mut blocking = stuck.iter();
+            let blocking =
+                blocking.find(|stuck| (&stuck.topic, stuck.partition) == (&moved.topic, moved.partition));
+            let is_it = |earlier: &&Reassignment| {
+                (&earlier.topic, earlier.partition) == (&moved.topic, moved.partition)
+            };
+            let earlier = before.iter().find(is_it).and_then(|earlier| earlier.copied_bytes);
+            let progress = Progress::of(&moved, earlier);
+            rows.push([
+                moved.topic.into(),
+                moved.partition.into(),
+                moved.target.into(),
+                moved.adding.into(),
+                moved.removing.into(),
+                moved.copied_bytes.into(),
+                progress.of_bytes.into(),
+                progress.rate.into(),
+                progress.seconds_left.map_or(Value::Null, Value::from),
+                or_none(lacking_room(&moved.lack_room)),
+                blocking.map(explanation).into(),
+            ]);
+        }
+    }
+    rows.print(format);
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The progress of a reassignment, as reported by the brokers.
+#[derive(Debug, PartialEq, Eq)]
+struct Progress {
+    of_bytes: Option<u64>,
+    rate: Option<u64>,
+    seconds_left: Option<u64>,
+}
+
+impl Progress {
+    /// `earlier` is the amount copied at the previous sample.
+    fn of(moved: &Reassignment, earlier: Option<u64>) -> Self {
+        let new_copies = moved
+            .adding
+            .iter()
+            .filter(|id| !moved.removing.contains(id))
+            .count() as u64;
+        let of_bytes = moved.leader_bytes.map(|bytes| bytes * new_copies);
+        let copied = moved.copied_bytes.zip(earlier);
+        let rate = copied.map(|(now, earlier)| now.saturating_sub(earlier) / SAMPLE_INTERVAL.as_secs());
+        let left = of_bytes
+            .zip(moved.copied_bytes)
+            .map(|(all, copied)| all.saturating_sub(copied));
+        let seconds_left = left
+            .zip(rate.filter(|&rate| rate > 0))
+            .map(|(left, rate)| left.div_ceil(rate));
+        Self {
+            of_bytes,
+            rate,
+            seconds_left,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_left_is_what_is_missing_at_the_present_rate() {
+        let moved = Reassignment {
+            adding: vec![4, 5],
+            removing: vec![5],
+            leader_bytes: Some(1_000),
+            copied_bytes: Some(400),
+            ..Reassignment::default()
+        };
+        let known = Progress {
+            of_bytes: Some(1_000),
+            rate: Some(100),
+            seconds_left: Some(6),
+        };
+        assert_eq!(Progress::of(&moved, Some(300)), known);
+        assert_eq!(
+            Progress::of(&moved, Some(400)).seconds_left,
+            None,
+            "it stands still"
+        );
+        assert_eq!(Progress::of(&moved, None).rate, None);
+    }
+}

@@ -1,0 +1,227 @@
+//! `ottla quotas`: per-broker quotas for users, clients and IP addresses.
+
+use std::{collections::HashMap, process::ExitCode};
+
+use anyhow::{Context, ensure};
+use protocol::grpc::v1::{AlterQuotasRequest, ListQuotasRequest, QuotaEntity};
+use security::quota::QuotaKey;
+use serde_json::Value;
+
+use super::{Target, answer, check, output::Rows, pairs};
+use crate::printable::print_line;
+
+/// Arguments of `ottla quotas`.
+#[derive(Debug, clap::Args)]
+pub struct Quotas {
+    #[command(subcommand)]
+    action: Action,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// List quotas.
+    #[command(after_help = "Example:\n  ottla quotas list --user alice")]
+    List {
+        #[command(flatten)]
+        entity: Entity,
+    },
+    /// Set an entity's quotas. Each broker enforces them separately.
+    #[command(after_help = "Example:\n  ottla quotas set --user alice producer_byte_rate=1048576")]
+    Set {
+        #[command(flatten)]
+        entity: Entity,
+        /// The quotas: producer_byte_rate and consumer_byte_rate (bytes per second), request_percentage,
+        /// controller_mutation_rate, or connection_creation_rate for an IP address.
+        #[arg(value_name = "QUOTA=VALUE", required = true)]
+        quotas: Vec<String>,
+    },
+    /// Remove an entity's quotas. Any less specific quota then applies.
+    #[command(after_help = "Example:\n  ottla quotas remove --user alice producer_byte_rate")]
+    Remove {
+        #[command(flatten)]
+        entity: Entity,
+        /// The quotas to remove. Default: all of the entity's quotas.
+        #[arg(value_name = "QUOTA")]
+        quotas: Vec<String>,
+    },
+}
+
+/// A user, a client, both together, or an address.
+#[derive(Debug, clap::Args)]
+struct Entity {
+    /// A user name without the principal type, such as alice.
+    #[arg(long)]
+    user: Option<String>,
+    /// The default for users without a more specific quota.
+    #[arg(long, conflicts_with = "user")]
+    user_defaults: bool,
+    /// A client, by its client.id.
+    #[arg(long)]
+    client: Option<String>,
+    /// The default for clients without a more specific quota.
+    #[arg(long, conflicts_with = "client")]
+    client_defaults: bool,
+    /// An IP address.
+    #[arg(long, conflicts_with_all = ["user", "user_defaults", "client", "client_defaults"])]
+    ip: Option<String>,
+    /// The default for IP addresses without a more specific quota.
+    #[arg(long, conflicts_with_all = ["ip", "user", "user_defaults", "client", "client_defaults"])]
+    ip_defaults: bool,
+}
+
+impl Entity {
+    fn wire(self) -> anyhow::Result<QuotaEntity> {
+        for name in [&self.user, &self.client, &self.ip].into_iter().flatten() {
+            ensure!(
+                !name.is_empty(),
+                "a name is empty: for a default quota, use --user-defaults, --client-defaults or --ip-defaults"
+            );
+        }
+        let part = |name: Option<String>, is_default: bool| name.or_else(|| is_default.then(String::new));
+        Ok(QuotaEntity {
+            user: part(self.user, self.user_defaults),
+            client_id: part(self.client, self.client_defaults),
+            ip: part(self.ip, self.ip_defaults),
+        })
+    }
+
+    /// Fails if no entity is given, because a change requires one.
+    fn named(self) -> anyhow::Result<QuotaEntity> {
+        let entity = self.wire()?;
+        ensure!(
+            entity != QuotaEntity::default(),
+            "no entity given: specify --user, --client or --ip"
+        );
+        Ok(entity)
+    }
+}
+
+impl Quotas {
+    /// Runs the command and returns its exit code.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        match self.action {
+            Action::List { entity } => list(&self.target, entity.wire()?),
+            Action::Set { entity, quotas } => {
+                let set = pairs(&quotas)?.into_iter().map(|(key, value)| {
+                    let number = value.trim().parse::<f64>();
+                    let number = number.with_context(|| format!("{key}={value}: {value:?} is no number"))?;
+                    Ok((key, number))
+                });
+                let request = AlterQuotasRequest {
+                    entity: Some(entity.named()?),
+                    set: set.collect::<anyhow::Result<HashMap<_, _>>>()?,
+                    ..AlterQuotasRequest::default()
+                };
+                alter(&self.target, request, "set")
+            }
+            Action::Remove { entity, quotas } => {
+                let all = || QuotaKey::ALL.map(|key| key.as_str().to_owned()).to_vec();
+                let request = AlterQuotasRequest {
+                    entity: Some(entity.named()?),
+                    remove: if quotas.is_empty() { all() } else { quotas },
+                    ..AlterQuotasRequest::default()
+                };
+                alter(&self.target, request, "removed")
+            }
+        }
+    }
+}
+
+fn alter(target: &Target, request: AlterQuotasRequest, done: &str) -> anyhow::Result<ExitCode> {
+    target.run(async |mut client| {
+        check(answer(client.alter_quotas(request).await)?.error.as_ref())?;
+        print_line!("{done}");
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+fn list(target: &Target, entity: QuotaEntity) -> anyhow::Result<ExitCode> {
+    target.run(async |mut client| {
+        let request = ListQuotasRequest { entity: Some(entity) };
+        let reply = answer(client.list_quotas(request).await)?;
+        let mut rows = Rows::new(["user", "client", "ip", "quota", "value"]);
+        for quotas in reply.quotas {
+            let entity = quotas.entity.unwrap_or_default();
+            let mut values: Vec<_> = quotas.values.into_iter().collect();
+            values.sort_by(|one, other| one.0.cmp(&other.0));
+            for (key, value) in values {
+                rows.push([
+                    part(entity.user.as_deref()),
+                    part(entity.client_id.as_deref()),
+                    part(entity.ip.as_deref()),
+                    key.into(),
+                    number(value),
+                ]);
+            }
+        }
+        rows.print(target.output);
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+/// Formats whole numbers, such as byte rates, without a fraction.
+fn number(value: f64) -> Value {
+    // Below this limit, an `f64` represents every integer exactly.
+    if value.fract() == 0.0 && value < 9e15 {
+        (value as i64).into()
+    } else {
+        value.into()
+    }
+}
+
+/// Formats one entity component as Kafka's tools do.
+fn part(name: Option<&str>) -> Value {
+    match name {
+        None => Value::Null,
+        Some("") => "<default>".into(),
+        Some(name) => name.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    enum Arguments {
+        Quotas(Quotas),
+    }
+
+    #[test]
+    fn entities_are_users_clients_or_addresses() {
+        let parses = |words: &str| Arguments::try_parse_from(words.split(' ')).is_ok();
+        assert!(parses(
+            "ottla quotas set --user alice --client-defaults producer_byte_rate=1"
+        ));
+        assert!(parses("ottla quotas remove --ip 10.0.0.1"));
+        assert!(!parses(
+            "ottla quotas set --user alice --ip 10.0.0.1 producer_byte_rate=1"
+        ));
+        assert!(!parses(
+            "ottla quotas set --user alice --user-defaults producer_byte_rate=1"
+        ));
+        assert!(!parses("ottla quotas set --user alice"));
+    }
+
+    #[test]
+    fn everybody_else_is_an_empty_name_that_nobody_types_by_accident() {
+        let entity = |user: Option<&str>, user_defaults| Entity {
+            user: user.map(str::to_owned),
+            user_defaults,
+            client: None,
+            client_defaults: false,
+            ip: None,
+            ip_defaults: false,
+        };
+        let defaults = entity(None, true).named().expect("everybody else");
+        assert_eq!(defaults.user.as_deref(), Some(""));
+        entity(Some(""), false)
+            .named()
+            .expect_err("a mistake in a script");
+        entity(None, false).named().expect_err("nobody");
+    }
+}

@@ -1,0 +1,105 @@
+//! Keeps a connection to one broker, and fails over to another if it breaks.
+
+use std::collections::BTreeSet;
+
+use futures::future::select_ok;
+use protocol::grpc::v1::{DescribeListenerRequest, DescribeListenerResponse};
+
+use crate::admin::bootstrap::{CallError, call, connect};
+use crate::admin::{Admin, ClientConfig};
+
+#[derive(Clone)]
+pub(super) struct Connection {
+    pub(super) address: String,
+    pub(super) client: Admin,
+}
+
+/// The brokers that can be asked.
+pub(super) struct Brokers {
+    config: ClientConfig,
+    /// Never empty.
+    bootstrap: Vec<String>,
+    /// The most recently received cluster id and addresses.
+    listener: Option<DescribeListenerResponse>,
+    current: Option<Connection>,
+}
+
+/// A connection that works, with its listener unless the broker is of an earlier release.
+type Verified = (Connection, Option<DescribeListenerResponse>);
+
+/// The head start of other brokers over one that has lost the controllers.
+const STALE_BROKER_DELAY: std::time::Duration = std::time::Duration::from_millis(500);
+
+fn is_stale((_, listener): &Verified) -> bool {
+    listener.as_ref().is_some_and(|listener| listener.stale_metadata)
+}
+
+impl Brokers {
+    pub(super) fn new(config: ClientConfig, bootstrap: Vec<String>) -> Self {
+        Self {
+            config,
+            bootstrap,
+            listener: None,
+            current: None,
+        }
+    }
+
+    /// The last connection if it still works, else one to whichever broker answers first.
+    pub(super) async fn connection(&mut self) -> Result<Connection, String> {
+        let kept = match self.current.take() {
+            Some(current) => self.verify(current).await.ok().filter(|kept| !is_stale(kept)),
+            None => None,
+        };
+        let (connection, listener) = match kept {
+            Some(kept) => kept,
+            None => self.connect_to_any().await?,
+        };
+        if listener.is_some() {
+            self.listener = listener;
+        }
+        Ok(self.current.insert(connection).clone())
+    }
+
+    async fn connect_to_any(&self) -> Result<Verified, String> {
+        let brokers = self.listener.iter().flat_map(|listener| &listener.brokers);
+        let advertised = brokers.filter_map(|broker| broker.address.as_ref());
+        let addresses: BTreeSet<&String> = advertised.chain(&self.bootstrap).collect();
+        let attempts = addresses
+            .into_iter()
+            .map(|address| Box::pin(self.connect_to(address)));
+        select_ok(attempts).await.map(|(verified, _)| verified)
+    }
+
+    async fn connect_to(&self, address: &str) -> Result<Verified, String> {
+        let verified = match connect(&self.config, address).await {
+            Ok(client) => {
+                self.verify(Connection {
+                    address: address.to_owned(),
+                    client,
+                })
+                .await
+            }
+            Err(failure) => Err(failure.to_string()),
+        };
+        if verified.as_ref().is_ok_and(is_stale) {
+            tokio::time::sleep(STALE_BROKER_DELAY).await;
+        }
+        verified.map_err(|why| format!("cannot use {address}: {why}"))
+    }
+
+    async fn verify(&self, mut connection: Connection) -> Result<Verified, String> {
+        let listener = match call(connection.client.describe_listener(DescribeListenerRequest {})).await {
+            Ok(listener) => listener,
+            // If another broker has served this call before, skip one that cannot: it may still be starting.
+            Err(CallError::Unimplemented) if self.listener.is_none() => return Ok((connection, None)),
+            Err(error) => return Err(error.to_string()),
+        };
+        match &self.listener {
+            _ if listener.cluster_id.is_empty() => Err("it has not reached a controller yet".to_owned()),
+            Some(known) if known.cluster_id != listener.cluster_id => {
+                Err("it belongs to another cluster".to_owned())
+            }
+            _ => Ok((connection, Some(listener))),
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Polls the same calls as the console, and publishes each response as it arrives.
+
+use std::collections::HashSet;
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use futures::{StreamExt, future::join_all, stream};
+use protocol::BrokerId;
+use protocol::grpc::v1::{
+    AdminDescribeQuorumRequest, DescribeBrokerRequest, DescribeGroupLagRequest, DescribeHealthRequest,
+    ListBrokersRequest, ListGroupsRequest, ListTopicsRequest,
+};
+use tokio::sync::watch::Sender;
+
+use super::connection::{Brokers, Connection};
+use super::snapshot::{Lag, Snapshot};
+use crate::admin::Admin;
+use crate::admin::bootstrap::call;
+
+/// Coordinators measure lag every ten seconds.
+const LAG_FRESH_FOR: Duration = Duration::from_secs(5);
+/// Lag takes a call for each group, and there may be thousands: they take turns.
+const LAGS_PER_ROUND: usize = 100;
+const LAGS_AT_ONCE: usize = 8;
+/// The time budget for lag requests in one round, so that a hanging coordinator does not delay other updates.
+const LAGS_FOR: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(mut brokers: Brokers, interval: Duration, snapshot: Sender<Snapshot>) -> Infallible {
+    loop {
+        match brokers.connection().await {
+            Ok(Connection { address, client }) => {
+                snapshot.send_modify(|known| {
+                    known.source = Some((address, Instant::now()));
+                    known.disconnected = None;
+                });
+                tokio::join!(
+                    health(client.clone(), &snapshot),
+                    quorum(client.clone(), &snapshot),
+                    topics(client.clone(), &snapshot),
+                    brokers_and_disks(&client, &snapshot),
+                    groups_and_lags(&client, &snapshot),
+                );
+            }
+            Err(why) => snapshot.send_modify(|known| known.disconnected = Some(why)),
+        }
+        tokio::time::sleep(interval).await;
+    }
+}
+
+async fn health(mut client: Admin, snapshot: &Sender<Snapshot>) {
+    let answer = call(client.describe_health(DescribeHealthRequest {})).await;
+    snapshot.send_modify(|known| known.health.update(answer));
+}
+
+async fn quorum(mut client: Admin, snapshot: &Sender<Snapshot>) {
+    let answer = call(client.admin_describe_quorum(AdminDescribeQuorumRequest {})).await;
+    snapshot.send_modify(|known| known.quorum.update(answer));
+}
+
+async fn topics(mut client: Admin, snapshot: &Sender<Snapshot>) {
+    let request = ListTopicsRequest {
+        include_internal: true,
+        include_figures: true,
+    };
+    let answer = call(client.list_topics(request)).await;
+    snapshot.send_modify(|known| known.topics.update(answer));
+}
+
+async fn brokers_and_disks(client: &Admin, snapshot: &Sender<Snapshot>) {
+    let answer = call(client.clone().list_brokers(ListBrokersRequest {})).await;
+    let brokers = answer.iter().flat_map(|listed| &listed.brokers);
+    let live: Vec<i32> = brokers
+        .filter(|broker| !broker.fenced)
+        .map(|broker| broker.broker_id)
+        .collect();
+    snapshot.send_modify(|known| known.brokers.update(answer));
+    let disks = live.into_iter().map(async |broker_id| {
+        let request = DescribeBrokerRequest {
+            broker_id,
+            ..Default::default()
+        };
+        let described = call(client.clone().describe_broker(request)).await.ok()?;
+        Some((BrokerId(broker_id), described.log_directories))
+    });
+    let disks = join_all(disks).await;
+    snapshot.send_modify(|known| known.disks = disks.into_iter().flatten().collect());
+}
+
+async fn groups_and_lags(client: &Admin, snapshot: &Sender<Snapshot>) {
+    let answer = call(client.clone().list_groups(ListGroupsRequest::default())).await;
+    snapshot.send_modify(|known| {
+        if let Ok(listed) = &answer {
+            let ids: HashSet<&String> = listed.groups.iter().map(|group| &group.group_id).collect();
+            known.lags.retain(|id, _| ids.contains(id));
+        }
+        known.groups.update(answer);
+    });
+    let asked = Instant::now();
+    let due = lags_due(&snapshot.borrow(), asked);
+    let lags = due
+        .into_iter()
+        .take_while(|_| asked.elapsed() < LAGS_FOR)
+        .map(async |group_id| {
+            let request = DescribeGroupLagRequest {
+                group_id: group_id.clone(),
+            };
+            let lag = call(client.clone().describe_group_lag(request))
+                .await
+                .unwrap_or_default();
+            let (newest, trend) = (lag.samples.last().copied(), lag.trend());
+            (group_id, Lag { asked, newest, trend })
+        });
+    let lags: Vec<_> = stream::iter(lags).buffer_unordered(LAGS_AT_ONCE).collect().await;
+    snapshot.send_modify(|known| known.lags.extend(lags));
+}
+
+/// The groups to poll next: those never polled, then the least recently polled.
+pub(super) fn lags_due(known: &Snapshot, now: Instant) -> Vec<String> {
+    let groups = known.groups.last.iter().flat_map(|listed| &listed.groups);
+    let mut due: Vec<_> = groups
+        .map(|group| {
+            (
+                known.lags.get(&group.group_id).map(|lag| lag.asked),
+                &group.group_id,
+            )
+        })
+        .filter(|(asked, _)| asked.is_none_or(|asked| now - asked >= LAG_FRESH_FOR))
+        .collect();
+    due.sort_unstable();
+    due.into_iter()
+        .take(LAGS_PER_ROUND)
+        .map(|(_, id)| id.clone())
+        .collect()
+}

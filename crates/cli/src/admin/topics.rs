@@ -1,0 +1,247 @@
+//! `ottla topics`: create, list, describe, delete, add partitions, change the replication factor.
+
+use std::{collections::HashMap, process::ExitCode};
+
+use protocol::grpc::v1::{
+    AddPartitionsRequest, AdminCreateTopicsRequest, AdminDeleteTopicsRequest, AdminNewTopic,
+    AdminTopicResult, DescribeTopicsRequest, ListTopicsRequest, PartitionDescription, PartitionTarget,
+};
+
+use super::{Target, answer, check, failure, output::Rows, pairs, partitions};
+use crate::printable::eprint_line;
+
+/// Create, list, describe and delete topics.
+#[derive(Debug, clap::Args)]
+pub struct Topics {
+    #[command(subcommand)]
+    action: Action,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Create a topic.
+    #[command(after_help = "Example:\n  ottla topics create orders --partitions 6 --replication-factor 3")]
+    Create {
+        /// The topic's name.
+        name: String,
+        /// Number of partitions; default: the cluster's `num.partitions`.
+        #[arg(long)]
+        partitions: Option<i32>,
+        /// Replicas per partition; default: the cluster's `default.replication.factor`.
+        #[arg(long)]
+        replication_factor: Option<i32>,
+        /// Set a configuration key of the topic.
+        #[arg(long = "config", value_name = "KEY=VALUE")]
+        configs: Vec<String>,
+        /// Validate the request without creating the topic.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// List topics.
+    #[command(after_help = "Example:\n  ottla topics list --output json")]
+    List {
+        /// Include internal topics.
+        #[arg(long)]
+        internal: bool,
+    },
+    /// Show the partitions of topics: leaders, replicas, in-sync replicas.
+    #[command(after_help = "Example:\n  ottla topics describe orders")]
+    Describe {
+        /// The topic names. Default: all topics.
+        names: Vec<String>,
+    },
+    /// Delete topics and all their records.
+    #[command(after_help = "Example:\n  ottla topics delete orders")]
+    Delete {
+        /// The topics' names.
+        #[arg(required = true)]
+        names: Vec<String>,
+    },
+    /// Increase a topic's partition count. This changes which partition a key maps to.
+    #[command(after_help = "Example:\n  ottla topics add-partitions orders --total 12")]
+    AddPartitions {
+        /// The topic's name.
+        name: String,
+        /// The new total number of partitions.
+        #[arg(long)]
+        total: i32,
+        /// Validate the request without adding partitions.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Change a topic's replication factor. The cluster chooses the brokers.
+    #[command(after_help = "Example:\n  ottla topics set-replication-factor orders 3")]
+    SetReplicationFactor {
+        /// The topic's name.
+        name: String,
+        /// Replicas per partition.
+        #[arg(value_parser = clap::value_parser!(i32).range(1..))]
+        factor: i32,
+    },
+}
+
+impl Topics {
+    /// Runs the command and returns its exit code.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let format = self.target.output;
+        match self.action {
+            Action::Create {
+                name,
+                partitions,
+                replication_factor,
+                configs,
+                dry_run,
+            } => {
+                let configs: HashMap<String, String> = pairs(&configs)?.into_iter().collect();
+                let topic = AdminNewTopic {
+                    name,
+                    partitions,
+                    replication_factor,
+                    configs,
+                    ..AdminNewTopic::default()
+                };
+                let request = AdminCreateTopicsRequest {
+                    topics: vec![topic],
+                    validate_only: dry_run,
+                    timeout_ms: None,
+                };
+                self.target.run(async |mut client| {
+                    let reply = answer(client.admin_create_topics(request).await)?;
+                    Ok(print_results(reply.topics, format))
+                })
+            }
+            Action::List { internal } => self.target.run(async |mut client| {
+                let reply = answer(
+                    client
+                        .list_topics(ListTopicsRequest {
+                            include_internal: internal,
+                            ..ListTopicsRequest::default()
+                        })
+                        .await,
+                )?;
+                let mut rows = Rows::new([
+                    "topic",
+                    "id",
+                    "partitions",
+                    "replication factor",
+                    "under replicated",
+                    "offline",
+                ]);
+                for topic in reply.topics {
+                    rows.push([
+                        topic.name.into(),
+                        topic.topic_id.into(),
+                        topic.partitions.into(),
+                        topic.replication_factor.into(),
+                        topic.under_replicated.into(),
+                        topic.offline.into(),
+                    ]);
+                }
+                rows.print(format);
+                Ok(ExitCode::SUCCESS)
+            }),
+            Action::Describe { names } => self.target.run(async |mut client| {
+                let reply = answer(client.describe_topics(DescribeTopicsRequest { names }).await)?;
+                let mut rows = Rows::new([
+                    "topic",
+                    "partition",
+                    "leader",
+                    "leader epoch",
+                    "replicas",
+                    "isr",
+                    "elr",
+                ]);
+                let mut code = ExitCode::SUCCESS;
+                for topic in reply.topics {
+                    if let Some(sentence) = failure(topic.error.as_ref()) {
+                        eprint_line!("ottla: {}: {sentence}", topic.name);
+                        code = ExitCode::FAILURE;
+                    }
+                    for partition in topic.partitions {
+                        rows.push([
+                            topic.name.clone().into(),
+                            partition.partition.into(),
+                            if partition.leader < 0 {
+                                serde_json::Value::Null
+                            } else {
+                                partition.leader.into()
+                            },
+                            partition.leader_epoch.into(),
+                            partition.replicas.into(),
+                            partition.isr.into(),
+                            partition.elr.into(),
+                        ]);
+                    }
+                }
+                rows.print(format);
+                Ok(code)
+            }),
+            Action::Delete { names } => self.target.run(async |mut client| {
+                let request = AdminDeleteTopicsRequest {
+                    names,
+                    timeout_ms: None,
+                };
+                let reply = answer(client.admin_delete_topics(request).await)?;
+                Ok(print_results(reply.topics, format))
+            }),
+            Action::SetReplicationFactor { name, factor } => self.target.run(async |mut client| {
+                let names = vec![name.clone()];
+                let reply = answer(client.describe_topics(DescribeTopicsRequest { names }).await)?;
+                let topic = reply.topics.into_iter().next().unwrap_or_default();
+                check(topic.error.as_ref())?;
+                let wish = |partition: PartitionDescription| PartitionTarget {
+                    topic: name.clone(),
+                    partition: partition.partition,
+                    replicas: Vec::new(),
+                    replication_factor: Some(factor),
+                    unpin: false,
+                };
+                let wishes = topic.partitions.into_iter().map(wish).collect();
+                partitions::alter(client, wishes, format).await
+            }),
+            Action::AddPartitions { name, total, dry_run } => self.target.run(async |mut client| {
+                let request = AddPartitionsRequest {
+                    topic: name.clone(),
+                    total_count: total,
+                    validate_only: dry_run,
+                    timeout_ms: None,
+                };
+                check(answer(client.add_partitions(request).await)?.error.as_ref())?;
+                let mut rows = Rows::new(["topic", "partitions"]);
+                rows.push([name.into(), total.into()]);
+                rows.print(format);
+                Ok(ExitCode::SUCCESS)
+            }),
+        }
+    }
+}
+
+/// Prints what succeeded; what failed goes to standard error and into the exit code.
+fn print_results(results: Vec<AdminTopicResult>, format: super::Format) -> ExitCode {
+    let mut rows = Rows::new(["topic", "id", "partitions", "replication factor"]);
+    let mut code = ExitCode::SUCCESS;
+    for topic in results {
+        if let Some(sentence) = failure(topic.error.as_ref()) {
+            eprint_line!("ottla: {}: {sentence}", topic.name);
+            code = ExitCode::FAILURE;
+            continue;
+        }
+        let count = |count: i32| {
+            if count > 0 {
+                count.into()
+            } else {
+                serde_json::Value::Null
+            }
+        };
+        rows.push([
+            topic.name.into(),
+            topic.topic_id.into(),
+            count(topic.partitions),
+            count(topic.replication_factor),
+        ]);
+    }
+    rows.print_if_any(format);
+    code
+}

@@ -1,0 +1,219 @@
+//! `ottla transactions`: list, describe, find hanging transactions, abort.
+
+use std::process::ExitCode;
+
+use anyhow::ensure;
+use protocol::grpc::v1::{
+    AbortTransactionRequest, DescribeTransactionRequest, FindHangingTransactionsRequest,
+    ListTransactionsRequest, TransactionInPartition, abort_transaction_request::Transaction,
+};
+use serde_json::Value;
+
+use super::output::Rows;
+use super::{Target, answer, assigned, check, failure, incomplete, or_none, timestamp};
+use crate::printable::{eprint_line, print_line};
+
+/// List and describe transactions, find those that hang, and abort one.
+#[derive(Debug, clap::Args)]
+pub struct Transactions {
+    #[command(subcommand)]
+    action: Action,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// List all transactional ids in the cluster and their transaction states.
+    #[command(after_help = "Example:\n  ottla transactions list --state Ongoing")]
+    List {
+        /// Only transactions in this state: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort.
+        #[arg(long = "state", value_name = "STATE")]
+        states: Vec<String>,
+        /// Only transactions with this producer id.
+        #[arg(long = "producer-id", value_name = "ID")]
+        producer_ids: Vec<i64>,
+    },
+    /// Show the producer of each transactional id and the partitions in its open transaction.
+    #[command(after_help = "Example:\n  ottla transactions describe payments-1")]
+    Describe {
+        /// The transactional ids.
+        #[arg(required = true, value_name = "TRANSACTIONAL_ID")]
+        ids: Vec<String>,
+    },
+    /// Find hanging transactions, which are open in a partition but which no coordinator will complete. They block
+    /// `read_committed` consumers.
+    #[command(after_help = "Example:\n  ottla transactions find-hanging --topic orders --open-for 30m")]
+    FindHanging {
+        /// Only in this topic.
+        #[arg(long)]
+        topic: Option<String>,
+        /// Only transactions open for at least this long, such as 30m. Default: transaction.max.timeout.ms plus five
+        /// minutes.
+        #[arg(long, value_name = "DURATION", value_parser = timestamp::duration)]
+        open_for: Option<i64>,
+    },
+    /// Abort the open transaction of a transactional id, or a hanging transaction in one partition.
+    #[command(
+        after_help = "Example:\n  ottla transactions abort --topic orders --partition 0 --start-offset 4200"
+    )]
+    Abort(Abort),
+}
+
+#[derive(Debug, clap::Args)]
+struct Abort {
+    /// Abort this transactional id's transaction in all partitions. The producer is fenced and must reinitialize.
+    #[arg(
+        long,
+        value_name = "ID",
+        conflicts_with_all = ["topic", "partition", "start_offset"],
+        required_unless_present = "topic"
+    )]
+    transactional_id: Option<String>,
+    /// The topic of the hanging transaction.
+    #[arg(long, requires = "partition", requires = "start_offset")]
+    topic: Option<String>,
+    /// The partition of the hanging transaction.
+    #[arg(long, requires = "topic")]
+    partition: Option<i32>,
+    /// The transaction's first offset, as shown by find-hanging.
+    #[arg(long, value_name = "OFFSET", requires = "topic")]
+    start_offset: Option<i64>,
+}
+
+impl Transactions {
+    /// Runs the command and returns its exit code.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        match self.action {
+            Action::List { states, producer_ids } => list(&self.target, states, producer_ids),
+            Action::Describe { ids } => describe(&self.target, ids),
+            Action::FindHanging { topic, open_for } => find_hanging(&self.target, topic, open_for),
+            Action::Abort(abort) => abort.run(&self.target),
+        }
+    }
+}
+
+fn list(target: &Target, states: Vec<String>, producer_ids: Vec<i64>) -> anyhow::Result<ExitCode> {
+    target.run(async |mut client| {
+        let request = ListTransactionsRequest { states, producer_ids };
+        let reply = answer(client.list_transactions(request).await)?;
+        let mut rows = Rows::new(["transactional id", "coordinator", "producer id", "state"]);
+        for transaction in reply.transactions {
+            rows.push([
+                transaction.transactional_id.into(),
+                transaction.coordinator.into(),
+                transaction.producer_id.into(),
+                transaction.state.into(),
+            ]);
+        }
+        rows.print(target.output);
+        Ok(incomplete(&reply.unavailable))
+    })
+}
+
+fn describe(target: &Target, ids: Vec<String>) -> anyhow::Result<ExitCode> {
+    target.run(async |mut client| {
+        let mut code = ExitCode::SUCCESS;
+        let mut rows = Rows::new([
+            "transactional id",
+            "coordinator",
+            "producer id",
+            "producer epoch",
+            "state",
+            "timeout ms",
+            "open since",
+            "partitions",
+        ]);
+        for transactional_id in ids {
+            let request = DescribeTransactionRequest {
+                transactional_id: transactional_id.clone(),
+            };
+            let found = answer(client.describe_transaction(request).await)?;
+            if let Some(sentence) = failure(found.error.as_ref()) {
+                eprint_line!("ottla: {transactional_id}: {sentence}");
+                code = ExitCode::FAILURE;
+                continue;
+            }
+            rows.push([
+                found.transactional_id.into(),
+                found.coordinator.into(),
+                found.producer_id.into(),
+                found.producer_epoch.into(),
+                found.state.into(),
+                found.timeout_ms.into(),
+                found.started_ms.map(timestamp::written).into(),
+                or_none(assigned(&found.partitions)),
+            ]);
+        }
+        rows.print_if_any(target.output);
+        Ok(code)
+    })
+}
+
+fn find_hanging(target: &Target, topic: Option<String>, open_for: Option<i64>) -> anyhow::Result<ExitCode> {
+    target.run(async |mut client| {
+        let request = FindHangingTransactionsRequest {
+            topic: topic.unwrap_or_default(),
+            min_open_ms: open_for.and_then(|millis| u64::try_from(millis).ok()),
+        };
+        let reply = answer(client.find_hanging_transactions(request).await)?;
+        let mut rows = Rows::new([
+            "topic",
+            "partition",
+            "start offset",
+            "leader",
+            "producer id",
+            "producer epoch",
+            "last written",
+            "open for seconds",
+        ]);
+        for transaction in reply.transactions {
+            let written = transaction.last_timestamp_ms;
+            rows.push([
+                transaction.topic.into(),
+                transaction.partition.into(),
+                transaction.first_offset.into(),
+                transaction.leader.into(),
+                transaction.producer_id.into(),
+                transaction.producer_epoch.into(),
+                if written < 0 {
+                    Value::Null
+                } else {
+                    timestamp::written(written).into()
+                },
+                (transaction.open_ms / 1000).into(),
+            ]);
+        }
+        rows.print(target.output);
+        Ok(incomplete(&reply.unavailable))
+    })
+}
+
+impl Abort {
+    fn run(self, target: &Target) -> anyhow::Result<ExitCode> {
+        let transaction = match (self.transactional_id, self.topic) {
+            (Some(id), _) => Transaction::TransactionalId(id),
+            (None, topic) => {
+                let place = (topic, self.partition, self.start_offset);
+                let (Some(topic), Some(partition), Some(first_offset)) = place else {
+                    anyhow::bail!("--topic, --partition and --start-offset go together");
+                };
+                ensure!(first_offset >= 0, "{first_offset} is no offset");
+                Transaction::Hanging(TransactionInPartition {
+                    topic,
+                    partition,
+                    first_offset,
+                })
+            }
+        };
+        target.run(async |mut client| {
+            let request = AbortTransactionRequest {
+                transaction: Some(transaction),
+            };
+            let reply = answer(client.abort_transaction(request).await)?;
+            check(reply.error.as_ref())?;
+            print_line!("aborted");
+            Ok(ExitCode::SUCCESS)
+        })
+    }
+}

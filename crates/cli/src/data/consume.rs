@@ -1,0 +1,386 @@
+//! `ottla consume`: prints one line per record, from manually assigned partitions or as a group member.
+
+use std::{
+    process::ExitCode,
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, bail, ensure};
+use rdkafka::{
+    ClientConfig, Offset, TopicPartitionList,
+    consumer::{BaseConsumer, Consumer},
+    error::{KafkaError, RDKafkaErrorCode},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::Client;
+use super::client_errors::ErrorRateLimiter;
+use super::lines::LineFormat;
+use super::printing::{Commits, PrintingContext, comes_too_early, is_broken_pipe};
+use crate::printable::eprint_line;
+use crate::signals;
+
+/// The poll timeout, which bounds the delay in noticing a signal.
+const POLL_TIMEOUT: Duration = Duration::from_millis(200);
+/// How often a group's offsets are committed, as Kafka's `auto.commit.interval.ms` has it by default.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long the final commit may take during a rebalance.
+const LAST_COMMIT: Duration = Duration::from_secs(30);
+
+/// Print the records of topics as lines on standard output.
+#[derive(Debug, clap::Args)]
+pub struct Consume {
+    /// The topics. With --group, a name that begins with ^ is a regular expression.
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Join this consumer group, resume from its committed offsets, and commit the offsets of printed records.
+    #[arg(long, short, value_name = "ID")]
+    group: Option<String>,
+    /// Only this partition.
+    #[arg(long, short, conflicts_with = "group")]
+    partition: Option<i32>,
+    /// Start at the earliest offset instead of the latest. With --group, this applies only to partitions without a
+    /// committed offset.
+    #[arg(long, conflicts_with = "offset")]
+    from_beginning: bool,
+    /// Start at this offset; −n starts n records before the end.
+    #[arg(long, short, requires = "partition", allow_negative_numbers = true)]
+    offset: Option<i64>,
+    /// The isolation level. `read_committed` omits records of open and aborted transactions, and is the default unless
+    /// a property overrides it.
+    #[arg(long, value_enum, value_name = "LEVEL")]
+    isolation: Option<Isolation>,
+    /// Exit after this many records.
+    #[arg(long, short)]
+    count: Option<u64>,
+    /// Exit at the end of all partitions. With --group, only the assigned partitions count.
+    #[arg(long, short)]
+    exit: bool,
+    #[command(flatten)]
+    format: LineFormat,
+    #[command(flatten)]
+    client: Client,
+}
+
+/// Kafka's `isolation.level`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Isolation {
+    #[value(name = "read_committed")]
+    ReadCommitted,
+    #[value(name = "read_uncommitted")]
+    ReadUncommitted,
+}
+
+impl Consume {
+    /// Runs the command and returns its exit code.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        ensure!(
+            self.topics.len() == 1 || self.partition.is_none(),
+            "--partition needs a single topic"
+        );
+        ensure!(
+            !self.exit || (self.topics.len() == 1 && !self.topics[0].starts_with('^')),
+            "--exit needs a single topic: end-of-partition events do not identify the topic"
+        );
+        // For the signals alone: the consumer has threads of its own.
+        let signals = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .context("cannot start the runtime")?;
+        let stop = {
+            let _inside = signals.enter();
+            signals::watch()?
+        };
+        let consumed = match &self.group {
+            Some(group) => self.as_member(group, &stop),
+            None => self.assigned(&stop),
+        };
+        signals.shutdown_background();
+        match consumed {
+            // The reader closed the pipe, as `head` does.
+            Err(error) if is_broken_pipe(&error) => Ok(ExitCode::SUCCESS),
+            consumed => consumed.map(|()| ExitCode::SUCCESS),
+        }
+    }
+
+    /// Consumes manually assigned partitions.
+    fn assigned(&self, stop: &CancellationToken) -> anyhow::Result<()> {
+        let mut config = self.config()?;
+        // No group is joined, but librdkafka requires a group id.
+        config
+            .set("group.id", "ottla-consume")
+            .set("enable.auto.commit", "false")
+            .set("enable.partition.eof", "true");
+        let consumer: BaseConsumer<PrintingContext> = config
+            .create_with_context(PrintingContext::new(self.format.clone(), Commits::None))
+            .context("cannot make a consumer")?;
+        // The library asks for its first token by an event, and connects once it has one. Nothing is assigned yet.
+        drop(consumer.poll(Duration::ZERO));
+        let mut assignment = TopicPartitionList::new();
+        for topic in &self.topics {
+            for partition in self.partitions(&consumer, topic)? {
+                assignment.add_partition_offset(topic, partition, self.start())?;
+            }
+        }
+        consumer
+            .assign(&assignment)
+            .context("cannot assign the partitions")?;
+        self.print(&consumer, stop)
+    }
+
+    /// Consumes as a group member, and leaves the group at the end.
+    fn as_member(&self, group: &str, stop: &CancellationToken) -> anyhow::Result<()> {
+        let mut config = self.config()?;
+        // Auto-commit is on by default, as in Kafka. It is implemented here so that only printed records are committed.
+        let commits = commits(&config)?;
+        config
+            .set("group.id", group)
+            .set("enable.auto.commit", "false")
+            .set("enable.partition.eof", "true");
+        if config.get("auto.offset.reset").is_none() {
+            let reset = if self.from_beginning { "earliest" } else { "latest" };
+            config.set("auto.offset.reset", reset);
+        }
+        let consumer: BaseConsumer<PrintingContext> = config
+            .create_with_context(PrintingContext::new(self.format.clone(), commits))
+            .context("cannot make a consumer")?;
+        let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
+        consumer.subscribe(&topics).context("cannot subscribe")?;
+        let consumed = self.print(&consumer, stop);
+        leave_group(consumer);
+        consumed
+    }
+
+    fn config(&self) -> anyhow::Result<ClientConfig> {
+        let mut config = self.client.config()?;
+        if let Some(isolation) = self.isolation {
+            let level = match isolation {
+                Isolation::ReadCommitted => "read_committed",
+                Isolation::ReadUncommitted => "read_uncommitted",
+            };
+            config.set("isolation.level", level);
+        }
+        Ok(config)
+    }
+
+    fn start(&self) -> Offset {
+        match self.offset {
+            Some(offset @ 0..) => Offset::Offset(offset),
+            Some(offset) => Offset::OffsetTail(offset.saturating_neg()),
+            None if self.from_beginning => Offset::Beginning,
+            None => Offset::End,
+        }
+    }
+
+    fn partitions(&self, consumer: &BaseConsumer<PrintingContext>, topic: &str) -> anyhow::Result<Vec<i32>> {
+        let metadata = consumer
+            .fetch_metadata(Some(topic), Duration::from_secs(30))
+            .with_context(|| {
+                format!(
+                    "the cluster's metadata could not be fetched; is it running at {}?",
+                    self.client.bootstrap_server
+                )
+            })?;
+        let found = metadata
+            .topics()
+            .first()
+            .context("the metadata response does not include the topic")?;
+        if let Some(error) = found.error() {
+            bail!("topic {topic}: {}", RDKafkaErrorCode::from(error));
+        }
+        let all: Vec<i32> = found
+            .partitions()
+            .iter()
+            .map(rdkafka::metadata::MetadataPartition::id)
+            .collect();
+        match self.partition {
+            None => Ok(all),
+            Some(partition) => {
+                ensure!(
+                    all.contains(&partition),
+                    "topic {topic} has no partition {partition}"
+                );
+                Ok(vec![partition])
+            }
+        }
+    }
+
+    /// Prints records until the limit is reached or `stop` is cancelled, then commits their offsets.
+    fn print(
+        &self,
+        consumer: &BaseConsumer<PrintingContext>,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<()> {
+        let printing = consumer.context();
+        let mut complaints = ErrorRateLimiter::default();
+        let mut committed = Instant::now();
+        let mut printed = 0_u64;
+        while self.count.is_none_or(|count| printed < count) && !stop.is_cancelled() {
+            if printing
+                .interval()
+                .is_some_and(|interval| committed.elapsed() >= interval)
+            {
+                // The next commit covers the offsets of a failed one.
+                match printing.commit(consumer) {
+                    Err(error) if is_broken_pipe(&error) => return Err(error),
+                    Err(error) if !comes_too_early(&error) => {
+                        eprint_line!("ottla: offsets were not committed: {error:#}");
+                    }
+                    Ok(()) | Err(_) => {}
+                }
+                committed = Instant::now();
+            }
+            match consumer.poll(POLL_TIMEOUT) {
+                None => {
+                    printing.flush()?;
+                    if self.exit && printing.has_joined() && printing.is_done(consumer)? {
+                        break;
+                    }
+                }
+                Some(Ok(message)) => {
+                    printing.print(&message)?;
+                    printed += 1;
+                }
+                Some(Err(KafkaError::PartitionEOF(partition))) => {
+                    printing.reached_end(partition);
+                    if self.exit && printing.is_done(consumer)? {
+                        break;
+                    }
+                }
+                Some(Err(error)) if is_of_one_broker(&error) || self.group.is_some() && passes(&error) => {
+                    let sentence = error.to_string();
+                    if complaints.is_due(&sentence, Instant::now()) {
+                        eprint_line!("ottla: {sentence}");
+                    }
+                }
+                Some(Err(error)) => {
+                    // What was read until now counts.
+                    commit_at_last(consumer)?;
+                    return Err(error).context("reading failed");
+                }
+            }
+        }
+        commit_at_last(consumer)
+    }
+}
+
+/// Closes the consumer, which leaves its group. librdkafka's close has no timeout and can hang during a cooperative rebalance,
+/// so it runs on a thread that is abandoned if it takes too long.
+fn leave_group(consumer: BaseConsumer<PrintingContext>) {
+    const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
+
+    let (closed, is_closed) = std::sync::mpsc::channel();
+    thread::spawn(move || {
+        drop(consumer);
+        let _ = closed.send(());
+    });
+    if is_closed.recv_timeout(CLOSE_TIMEOUT).is_err() {
+        eprint_line!(
+            "ottla: leaving the group timed out after {CLOSE_TIMEOUT:?}; the coordinator removes this member when its session expires"
+        );
+    }
+}
+
+/// Commits the printed offsets before the member leaves. During a rebalance it waits for librdkafka to finish
+/// rejoining.
+fn commit_at_last(consumer: &BaseConsumer<PrintingContext>) -> anyhow::Result<()> {
+    let deadline = Instant::now() + LAST_COMMIT;
+    loop {
+        match consumer.context().commit(consumer) {
+            Err(error) if comes_too_early(&error) && Instant::now() < deadline => thread::sleep(POLL_TIMEOUT),
+            committed => return committed.context("cannot commit the offsets of the printed records"),
+        }
+    }
+}
+
+/// Whether the error concerns a single unreachable broker, whose partitions will fail over. A different error reports
+/// that all brokers are down.
+fn is_of_one_broker(error: &KafkaError) -> bool {
+    let code = error.rdkafka_error_code();
+    matches!(
+        code,
+        Some(RDKafkaErrorCode::BrokerTransportFailure | RDKafkaErrorCode::Resolve)
+    )
+}
+
+/// Whether a group member continues after this error, because brokers may return and topics may be created.
+fn passes(error: &KafkaError) -> bool {
+    match error {
+        KafkaError::MessageConsumptionFatal(_) => false,
+        KafkaError::MessageConsumption(code) => !matches!(code, RDKafkaErrorCode::AutoOffsetReset),
+        _ => false,
+    }
+}
+
+/// When to commit: the library's own settings, with the values that it takes for them.
+fn commits(config: &ClientConfig) -> anyhow::Result<Commits> {
+    let wanted = match config.get("enable.auto.commit") {
+        None => true,
+        Some(value) => match value.to_ascii_lowercase().as_str() {
+            "true" | "t" | "1" => true,
+            "false" | "f" | "0" => false,
+            _ => bail!("enable.auto.commit={value} is neither true nor false"),
+        },
+    };
+    let interval = match config.get("auto.commit.interval.ms") {
+        None => COMMIT_INTERVAL,
+        Some(ms) => {
+            let ms = ms
+                .parse()
+                .with_context(|| format!("auto.commit.interval.ms={ms} is not a number of milliseconds"))?;
+            Duration::from_millis(ms)
+        }
+    };
+    Ok(match interval {
+        _ if !wanted => Commits::None,
+        Duration::ZERO => Commits::AtTheEnd,
+        interval => Commits::Every(interval),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn commits_with(settings: &[(&str, &str)]) -> Option<Commits> {
+        let mut config = ClientConfig::new();
+        for (name, value) in settings {
+            config.set(*name, *value);
+        }
+        commits(&config).ok()
+    }
+
+    #[test]
+    fn settings_of_commits_mean_what_they_mean_to_the_library() {
+        let every = |ms| Some(Commits::Every(Duration::from_millis(ms)));
+        assert_eq!(commits_with(&[]), every(5000));
+        for (value, expected) in [
+            ("true", every(5000)),
+            ("True", every(5000)),
+            ("t", every(5000)),
+            ("1", every(5000)),
+            ("false", Some(Commits::None)),
+            ("FALSE", Some(Commits::None)),
+            ("f", Some(Commits::None)),
+            ("0", Some(Commits::None)),
+            ("yes", None),
+            ("", None),
+        ] {
+            assert_eq!(
+                commits_with(&[("enable.auto.commit", value)]),
+                expected,
+                "{value}"
+            );
+        }
+        for (value, expected) in [("100", every(100)), ("0", Some(Commits::AtTheEnd)), ("-1", None)] {
+            assert_eq!(
+                commits_with(&[("auto.commit.interval.ms", value)]),
+                expected,
+                "{value}"
+            );
+        }
+    }
+}

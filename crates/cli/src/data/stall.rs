@@ -1,0 +1,37 @@
+//! Warns once if no records are being acknowledged, and gives the reason. librdkafka retries silently for minutes.
+
+use std::{
+    sync::Arc,
+    thread,
+    time::{Duration, Instant},
+};
+
+use super::produce::Counts;
+use crate::admin::{Target, full_disks_of_leaders};
+use crate::printable::eprint_line;
+
+/// The time without an acknowledgement after which the warning is printed.
+const STALL_THRESHOLD: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Watches the counts until it has printed a warning or the process exits.
+pub(super) fn watch(counts: Arc<Counts>, target: Target, topic: String, partition: Option<i32>) {
+    thread::spawn(move || {
+        let (mut settled, mut since) = (0, Instant::now());
+        while since.elapsed() < STALL_THRESHOLD {
+            thread::sleep(POLL_INTERVAL);
+            let now = counts.settled();
+            if now != settled || now == counts.sent() {
+                (settled, since) = (now, Instant::now());
+            }
+        }
+        // A user who is not authorized to query the reason still gets the warning.
+        let full = full_disks_of_leaders(&target, &topic, partition).unwrap_or_default();
+        let silence = format!(
+            "nothing was acknowledged for {} s; retrying",
+            STALL_THRESHOLD.as_secs()
+        );
+        let told: Vec<String> = [silence].into_iter().chain(full).collect();
+        eprint_line!("ottla: {}", told.join("; "));
+    });
+}

@@ -1,0 +1,102 @@
+//! Makes untrusted text safe to print in a terminal or a log.
+
+use std::io::Write;
+use std::sync::LazyLock;
+
+use regex::{Captures, Regex};
+
+/// Control characters, format characters (direction marks, zero width) and line separators.
+static INVISIBLE: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]").expect("a valid pattern"));
+
+/// The text on one line, with such characters written out: `\n`, `\u{202e}`.
+pub fn printable(text: &str) -> String {
+    let escape = |found: &Captures<'_>| found[0].escape_default().to_string();
+    INVISIBLE.replace_all(text, escape).into_owned()
+}
+
+/// A record for a terminal. Its tabs and line breaks stay, and other such characters are escaped.
+pub fn printable_record(bytes: &[u8]) -> String {
+    let escape = |found: &Captures<'_>| match &found[0] {
+        kept @ ("\t" | "\n") => kept.to_owned(),
+        other => other.escape_default().to_string(),
+    };
+    INVISIBLE
+        .replace_all(&String::from_utf8_lossy(bytes), escape)
+        .into_owned()
+}
+
+/// Indented JSON in which such characters are `\u` escapes. `serde_json` itself escapes only those below U+0020.
+pub fn printable_json(value: &serde_json::Value) -> String {
+    let escape = |found: &Captures<'_>| match &found[0] {
+        "\n" => "\n".to_owned(),
+        other => {
+            let units: Vec<_> = other
+                .encode_utf16()
+                .map(|unit| format!("\\u{unit:04x}"))
+                .collect();
+            units.concat()
+        }
+    };
+    INVISIBLE.replace_all(&format!("{value:#}"), escape).into_owned()
+}
+
+/// Writes one escaped line. A reader that has stopped reading, such as `head`, is not an error.
+pub fn write_line(mut output: impl Write, text: &str) {
+    let _ = writeln!(output, "{}", printable(text));
+}
+
+/// Prints a report of several lines to standard error. Only its line breaks are not escaped.
+pub fn eprint_report(report: &str) {
+    for line in report.lines() {
+        write_line(std::io::stderr(), line);
+    }
+}
+
+/// `println!` for one line of escaped text.
+#[macro_export]
+macro_rules! print_line {
+    ($($format:tt)+) => {
+        $crate::printable::write_line(std::io::stdout(), &std::fmt::format(format_args!($($format)+)))
+    };
+}
+
+/// `eprintln!` for one line of escaped text.
+#[macro_export]
+macro_rules! eprint_line {
+    ($($format:tt)+) => {
+        $crate::printable::write_line(std::io::stderr(), &std::fmt::format(format_args!($($format)+)))
+    };
+}
+
+pub use crate::{eprint_line, print_line};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_keeps_its_layout_and_loses_its_control_sequences() {
+        assert_eq!(
+            printable_record(b"k\tv\x1b[2J\r\n\xff"),
+            "k\tv\\u{1b}[2J\\r\n\u{fffd}"
+        );
+    }
+
+    #[test]
+    fn escaped_json_has_the_same_value() {
+        let value = serde_json::json!(["a\n\u{9b}2J\u{202e}\u{e0041}ü"]);
+        let text = printable_json(&value);
+        assert_eq!(text, "[\n  \"a\\n\\u009b2J\\u202e\\udb40\\udc41ü\"\n]");
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&text).ok(), Some(value));
+    }
+
+    #[test]
+    fn only_what_a_terminal_would_obey_or_hide_is_escaped() {
+        assert_eq!(
+            printable("\x1b[2J\u{9b}\r\n\u{202e}\u{2066}\u{200b}\u{2028}"),
+            r"\u{1b}[2J\u{9b}\r\n\u{202e}\u{2066}\u{200b}\u{2028}"
+        );
+        assert_eq!(printable("Grüße \"注文\" it's"), "Grüße \"注文\" it's");
+    }
+}

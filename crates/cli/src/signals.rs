@@ -1,0 +1,31 @@
+//! SIGTERM and SIGINT: the first starts a graceful shutdown, and the second exits immediately.
+
+use anyhow::Context;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::sync::CancellationToken;
+
+/// The exit code after a second signal, which shells use for termination by SIGTERM.
+const FORCED_EXIT_CODE: i32 = 128 + 15;
+
+/// Cancelled by the first signal.
+pub fn watch() -> anyhow::Result<CancellationToken> {
+    let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
+    let ending = CancellationToken::new();
+    let first = ending.clone();
+    tokio::spawn(async move {
+        for told_before in [false, true] {
+            tokio::select! {
+                _ = terminate.recv() => {}
+                _ = interrupt.recv() => {}
+            }
+            if told_before {
+                tracing::warn!("received a second signal; exiting immediately");
+                std::process::exit(FORCED_EXIT_CODE);
+            }
+            tracing::info!("told to end: ending in order");
+            first.cancel();
+        }
+    });
+    Ok(ending)
+}

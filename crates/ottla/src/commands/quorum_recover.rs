@@ -1,0 +1,150 @@
+//! `ottla quorum recover`: most or all controllers are lost for good, and one controller becomes a new quorum. The command runs on
+//! that controller's machine, with its configuration, while it is stopped.
+
+mod discovery;
+mod report;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use anyhow::{Context, ensure};
+use broker::control_plane::session::read_stored_metadata;
+use controller::quorum_recovery::{KnownNodes, Survivor, SurvivorConfig};
+use protocol::BrokerId;
+use storage::format::meta_properties;
+use transport::NodeTls;
+
+use crate::config::{Layers, NodeConfig};
+use cli::admin::confirm;
+use cli::printable::{eprint_line, eprint_report, print_line};
+
+/// The controller to recover, and further places to look for metadata.
+#[derive(Debug, clap::Args)]
+pub(super) struct Recover {
+    /// The properties file of the controller that becomes the new quorum. It must be stopped. Its directory may be empty.
+    #[arg(long, short)]
+    config: PathBuf,
+    /// Override a key of the file.
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    settings: Vec<String>,
+    /// The internal address of a broker to ask, if none is found automatically. May be repeated.
+    #[arg(long = "broker", value_name = "HOST:PORT")]
+    brokers: Vec<String>,
+    /// Also read the metadata in this log directory of a stopped broker or controller. May be repeated.
+    #[arg(long = "log-dir", value_name = "DIR")]
+    log_dirs: Vec<PathBuf>,
+    /// If brokers have followed different quorums, continue the one that this broker has followed.
+    #[arg(long, value_name = "ID")]
+    from_broker: Option<i32>,
+    /// Accept the data loss without a confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+impl Recover {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let properties = Layers::default()
+            .with_file(&self.config)?
+            .with_environment(std::env::vars())
+            .with_settings(&self.settings)?
+            .resolve()?;
+        let node = NodeConfig::from_properties(properties)?;
+        tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .context("cannot start the runtime")?
+            .block_on(self.recover(node))
+    }
+
+    async fn recover(self, node: NodeConfig) -> anyhow::Result<ExitCode> {
+        let own = node.node_id;
+        let settings = node
+            .controller
+            .with_context(|| format!("node {own} is no controller"))?;
+        let tls = match &node.node_tls {
+            Some(settings) => {
+                NodeTls::new(settings).context("the certificates of the internal port cannot be used")?
+            }
+            None => NodeTls::none(),
+        };
+        let voters = node.voters.iter();
+        let survivor = Survivor::open(SurvivorConfig {
+            node_id: own,
+            log_dir: settings.log_dir.clone(),
+            address: settings.advertised.to_string(),
+            voters: voters.map(|voter| (voter.id, voter.address.to_string())).collect(),
+            dialer: tls.dialer(),
+        })
+        .await
+        .with_context(|| {
+            let directory = settings.log_dir.display();
+            format!("cannot open {directory}. Stop controller {own}. If its metadata log is damaged, move __cluster_metadata-0 away")
+        })?;
+
+        let mut known = KnownNodes::default();
+        known
+            .brokers
+            .extend(self.brokers.into_iter().map(|address| (None, address)));
+        for directory in node.broker.iter().flat_map(|broker| &broker.log_dirs) {
+            match read_stored_metadata(directory) {
+                Ok(stored) => known.stored.extend(stored.map(|image| (own, Arc::new(image)))),
+                Err(error) => eprint_line!(
+                    "warning: the metadata in {} cannot be read: {error}",
+                    directory.display()
+                ),
+            }
+        }
+        for directory in &self.log_dirs {
+            let read = read_directory(&mut known, directory, own).await;
+            read.with_context(|| format!("--log-dir {}", directory.display()))?;
+        }
+        match discovery::listen_for_brokers(&settings.listen, &tls).await {
+            Ok(found) => known
+                .brokers
+                .extend(found.into_iter().map(|(id, address)| (Some(id), address))),
+            // The lock on the log proves that the controller is stopped, and the log names brokers.
+            Err(error) if survivor.has_log() => eprint_line!("warning: cannot listen for brokers: {error:#}"),
+            Err(error) => {
+                return Err(error.context(format!(
+                    "cannot listen for brokers. Stop controller {own} if it runs"
+                )));
+            }
+        }
+
+        let survey = survivor.survey(known).await;
+        let plan = survivor.plan(&survey, self.from_broker.map(BrokerId));
+        eprint_report(&report::nodes(&survey, plan.as_ref().ok()));
+        let plan = plan?;
+        eprint_report(&report::consequences(own, &survey, &plan));
+        confirm(self.yes)?;
+        let kept = survivor.recover(&survey, plan).await?;
+        print_line!(
+            "controller {own} is a quorum of its own. Start it and the brokers; it becomes active once they have accepted the \
+             recovery. Then format other controllers with --no-initial-controllers and add them: ottla quorum add HOST:PORT"
+        );
+        if let Some(kept) = kept {
+            print_line!("The previous metadata log is kept in {}", kept.display());
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Reads what another stopped node has in one of its log directories.
+async fn read_directory(known: &mut KnownNodes, directory: &Path, own: BrokerId) -> anyhow::Result<()> {
+    let properties = meta_properties::load(directory)?;
+    let node = properties
+        .context("it has no meta.properties; name a directory from log.dirs")?
+        .node_id;
+    let stored = read_stored_metadata(directory)?;
+    let has_log = known.read_log(node, directory).await;
+    let has_log = has_log
+        .with_context(|| format!("stop node {node}, and do not name the directory of controller {own}"))?;
+    ensure!(
+        has_log || stored.is_some(),
+        "node {node} has stored no metadata there"
+    );
+    known.stored.extend(stored.map(|image| (node, Arc::new(image))));
+    Ok(())
+}

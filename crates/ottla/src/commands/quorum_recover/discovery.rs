@@ -1,0 +1,85 @@
+//! Finds brokers without any metadata. Brokers that have no controller probe the controllers' addresses continuously, and send
+//! their own address with each probe.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use broker::config::{ConnectionLimits, HostPort};
+use protocol::BrokerId;
+use protocol::grpc::v1::node_server::{Node, NodeServer};
+use protocol::grpc::v1::{NodeProcess, ProbeReply, ProbeRequest};
+use server::http;
+use server::http::Readiness;
+use server::listener;
+use server::listener::{ConnectionGate, Http2Windows, PeerPolicy, Services, Tls};
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tonic::{Request, Response, Status};
+use transport::{NodeTls, check_caller};
+
+/// Longer than the longest pause between a broker's probes.
+const LISTEN_FOR: Duration = Duration::from_secs(2);
+/// Bounds on what callers can make the command remember. One broker is enough to find the rest.
+const MAX_BROKERS: usize = 1_000;
+const MAX_ADDRESS_BYTES: usize = 300;
+const NOT_RUNNING: &str = "this controller is being recovered";
+
+/// Listens on the controller's port for a moment. Returns the brokers that called, with their internal addresses.
+pub(super) async fn listen_for_brokers(
+    address: &HostPort,
+    tls: &NodeTls,
+) -> anyhow::Result<BTreeMap<BrokerId, String>> {
+    let socket = listener::bind(address).await?;
+    let callers = Arc::new(Callers::default());
+    let not_ready = || Readiness {
+        ready: false,
+        detail: NOT_RUNNING.to_owned(),
+    };
+    let routes = Routes::new(NodeServer::from_arc(Arc::clone(&callers)));
+    let services = Services {
+        tls: Tls::of_nodes(tls),
+        audience: PeerPolicy::of_nodes(tls),
+        web: http::router(http::recorder().handle(), Arc::new(not_ready), routes),
+        windows: Http2Windows::NODES,
+        kafka: None,
+    };
+    let stop = CancellationToken::new();
+    let gate = ConnectionGate::new(ConnectionLimits::default());
+    tokio::spawn(listener::serve(socket, services, gate, stop.clone()));
+    tokio::time::sleep(LISTEN_FOR).await;
+    stop.cancel();
+    Ok(callers
+        .brokers
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .clone())
+}
+
+/// A Node service that records brokers, and otherwise behaves like a controller that is down.
+#[derive(Default)]
+struct Callers {
+    brokers: Mutex<BTreeMap<BrokerId, String>>,
+}
+
+#[tonic::async_trait]
+impl Node for Callers {
+    async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
+        // Controllers send their address too, together with their Raft id.
+        if let Some(hello) = request.into_inner().hello.filter(|hello| hello.raft_id.is_none()) {
+            let (broker, address) = (BrokerId(hello.node_id), hello.controller_address);
+            check_caller(broker)?;
+            let is_address = (1..=MAX_ADDRESS_BYTES).contains(&address.len())
+                && address.bytes().all(|byte| byte.is_ascii_graphic());
+            let mut brokers = self.brokers.lock().unwrap_or_else(PoisonError::into_inner);
+            if is_address && brokers.len() < MAX_BROKERS {
+                brokers.insert(broker, address);
+            }
+        }
+        Err(Status::unavailable(NOT_RUNNING))
+    }
+
+    async fn describe_process(&self, _: Request<ProbeRequest>) -> Result<Response<NodeProcess>, Status> {
+        Err(Status::unavailable(NOT_RUNNING))
+    }
+}

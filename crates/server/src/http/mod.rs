@@ -1,0 +1,107 @@
+//! The HTTP endpoints: `/metrics`, `/livez`, `/readyz`.
+
+mod cross_site;
+pub mod origin;
+mod process;
+mod prometheus;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::from_fn;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+pub use prometheus::label_value;
+pub use prometheus::{Collector, MetricsPage, TransientSeries, keep_up, recorder};
+
+/// The media type of Prometheus' text format.
+const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// A node's readiness, with a readable explanation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Readiness {
+    /// Whether clients may be sent here.
+    pub ready: bool,
+    /// What the node waits for, or that it is ready.
+    pub detail: String,
+}
+
+/// Reports whether the node is ready. It can be called at any time and must not block.
+pub type ReadinessProbe = Arc<dyn Fn() -> Readiness + Send + Sync>;
+
+/// A request extension that decides whether a caller of `/metrics` may read topic and group names. Without the
+/// extension, the names are withheld.
+#[derive(Clone)]
+#[expect(missing_debug_implementations, reason = "it holds only a closure")]
+pub struct MetricNamesPolicy(pub Arc<RequestPredicate>);
+
+type RequestPredicate = dyn Fn(&tonic::Request<()>) -> bool + Send + Sync;
+
+#[derive(Clone)]
+struct Pages {
+    metrics: MetricsPage,
+    readiness: ReadinessProbe,
+}
+
+/// Builds the router for a node's HTTP endpoints and `grpc`. An unknown path gives 404, or UNIMPLEMENTED for a gRPC
+/// call.
+pub fn router(
+    metrics: impl Into<MetricsPage>,
+    readiness: ReadinessProbe,
+    grpc: tonic::service::Routes,
+) -> Router {
+    let metrics = metrics.into();
+    let pages = Router::new()
+        .route("/metrics", get(metrics_page))
+        .route("/livez", get(livez))
+        .route("/readyz", get(readyz))
+        .layer(from_fn(cross_site::guard_page))
+        .with_state(Pages { metrics, readiness });
+    grpc.into_axum_router()
+        .layer(from_fn(cross_site::require_grpc))
+        .reset_fallback()
+        .merge(pages)
+        .fallback(not_found)
+}
+
+async fn metrics_page(State(pages): State<Pages>, request: Request) -> Response {
+    let request = tonic::Request::from_http(request.map(drop));
+    let policy = request.extensions().get::<MetricNamesPolicy>();
+    let with_names = policy.is_some_and(|policy| policy.0(&request));
+    // Rendering time grows with the number of replicas and open files, so keep it off the async workers.
+    match tokio::task::spawn_blocking(move || pages.metrics.render(with_names) + &process::render()).await {
+        Ok(page) => ([(header::CONTENT_TYPE, METRICS_TYPE)], page).into_response(),
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+    }
+}
+
+/// Liveness only checks that the process responds, because a restart would fix nothing else.
+async fn livez() -> &'static str {
+    "alive\n"
+}
+
+async fn readyz(State(pages): State<Pages>) -> Response {
+    let readiness = (pages.readiness)();
+    let status = if readiness.ready {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    };
+    (status, readiness.detail + "\n").into_response()
+}
+
+async fn not_found(headers: HeaderMap) -> Response {
+    let is_grpc = headers
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
+    if is_grpc {
+        return tonic::Status::unimplemented("no such service or method").into_http::<axum::body::Body>();
+    }
+    (
+        StatusCode::NOT_FOUND,
+        "not found: there is /metrics, /livez, /readyz\n",
+    )
+        .into_response()
+}

@@ -1,0 +1,142 @@
+//! The content of `/metrics`: the recorder's metrics and transient series.
+
+use std::{borrow::Cow, fmt::Write, sync::Arc, time::Duration};
+
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
+use parking_lot::RwLock;
+use tokio_util::sync::CancellationToken;
+
+use crate::metric_names::NAMES_WITHHELD;
+
+/// The bucket bounds of all `_seconds` histograms, from an fsync on an idle disk to a request timeout.
+const SECONDS: [f64; 18] = [
+    0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0,
+    10.0, 30.0, 60.0,
+];
+/// How often recorded samples are folded into their histograms; until then each takes memory.
+const UPKEEP: Duration = Duration::from_secs(5);
+
+/// A recorder for this process; the binary installs it once, before anything records.
+pub fn recorder() -> PrometheusRecorder {
+    super::process::note_start();
+    PrometheusBuilder::new()
+        .set_buckets_for_metric(Matcher::Suffix(String::from("_seconds")), &SECONDS)
+        .expect("the table of bounds is not empty")
+        .build_recorder()
+}
+
+/// The source of the `/metrics` page. Clones share the metrics.
+#[derive(Clone, Debug)]
+pub struct MetricsPage {
+    recorder: PrometheusHandle,
+    collectors: Vec<Arc<dyn Collector>>,
+}
+
+/// A source of series that name topics or groups, called at each scrape. Such series must not go to the recorder, which
+/// every caller may read.
+pub trait Collector: std::fmt::Debug + Send + Sync + 'static {
+    /// Returns complete metric families in Prometheus' text format, ending with a newline.
+    fn collect(&self) -> String;
+}
+
+/// Transient series in Prometheus' text format. They bypass the recorder, which never forgets a series. Clones share
+/// the state.
+#[derive(Clone, Debug, Default)]
+pub struct TransientSeries(Arc<RwLock<Arc<str>>>);
+
+impl From<PrometheusHandle> for MetricsPage {
+    fn from(recorder: PrometheusHandle) -> Self {
+        Self {
+            recorder,
+            collectors: Vec::new(),
+        }
+    }
+}
+
+impl MetricsPage {
+    /// Adds a collector, whose series follow the existing ones.
+    pub fn with(mut self, collector: impl Collector) -> Self {
+        self.collectors.push(Arc::new(collector));
+        self
+    }
+
+    /// The page in Prometheus' text format. The collectors' series are included only `with_names`.
+    pub(super) fn render(&self, with_names: bool) -> String {
+        let mut page = self.recorder.render();
+        if self.collectors.is_empty() {
+            return page;
+        }
+        // Writing to a string does not fail.
+        let _ = write!(
+            page,
+            "# HELP {NAMES_WITHHELD} 1 if series that name topics and groups are omitted; they need Describe on the cluster, \
+             or ottla.metrics.names.public=true\n# TYPE {NAMES_WITHHELD} gauge\n{NAMES_WITHHELD} {}\n\n",
+            u8::from(!with_names)
+        );
+        for collector in self.collectors.iter().filter(|_| with_names) {
+            page.push_str(&collector.collect());
+        }
+        page
+    }
+}
+
+impl TransientSeries {
+    /// Replaces the series. `families` must be complete metric families and end with a newline.
+    pub fn show(&self, families: &str) {
+        *self.0.write() = Arc::from(families);
+    }
+
+    /// The current series.
+    pub fn text(&self) -> Arc<str> {
+        Arc::clone(&self.0.read())
+    }
+}
+
+impl Collector for TransientSeries {
+    fn collect(&self) -> String {
+        self.text().to_string()
+    }
+}
+
+/// Escapes a label value. Group ids and paths can contain any character.
+pub fn label_value(value: &str) -> Cow<'_, str> {
+    if !value.contains(['\\', '"', '\n']) {
+        return Cow::Borrowed(value);
+    }
+    let escaped = value.replace('\\', r"\\").replace('"', "\\\"");
+    Cow::Owned(escaped.replace('\n', r"\n"))
+}
+
+/// Folds samples into histograms until `stop`, so that memory stays bounded even without scrapes.
+pub async fn keep_up(metrics: PrometheusHandle, stop: CancellationToken) {
+    let mut ticks = tokio::time::interval(UPKEEP);
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return,
+            _ = ticks.tick() => metrics.run_upkeep(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn series_come_and_go_behind_what_is_recorded() {
+        let recorder = recorder();
+        metrics::with_local_recorder(&recorder, || metrics::counter!("recorded_total").increment(3));
+        let passing = TransientSeries::default();
+        let page = MetricsPage::from(recorder.handle()).with(passing.clone());
+        let recorded = page.render(true);
+        assert!(recorded.contains("recorded_total 3"), "{recorded}");
+        let family = "# TYPE passing gauge\npassing 1\n\n";
+        passing.show(family);
+        assert_eq!(page.render(true), format!("{recorded}{family}"));
+        let withheld = page.render(false);
+        assert!(!withheld.contains("passing") && withheld.contains("recorded_total 3"));
+        assert!(withheld.contains("\nottla_metrics_names_withheld 1\n"));
+        passing.show("");
+        assert_eq!(page.render(true), recorded);
+    }
+}

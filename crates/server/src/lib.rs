@@ -1,0 +1,9 @@
+//! The network server that brokers and controllers share: the listener, connection limits, and the HTTP routes for
+//! health checks and metrics.
+//!
+//! This crate implements no Kafka or gRPC request. Each role mounts its own services on a listener.
+
+pub mod http;
+pub mod listener;
+pub mod log_limiter;
+pub mod metric_names;

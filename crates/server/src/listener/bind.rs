@@ -1,0 +1,97 @@
+//! Binds ports early, so that a port in use is reported before any other startup work.
+
+use std::io;
+use std::net::{Ipv6Addr, SocketAddr};
+
+use socket2::{Domain, Protocol, Socket, Type};
+use tokio::net::{TcpListener, lookup_host};
+
+use transport::HostPort;
+
+/// Connections that the kernel may hold until they are accepted.
+const BACKLOG: i32 = 1024;
+
+/// A listener that could not be opened.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen on {address}: {source}{}", hint(source))]
+pub struct BindError {
+    /// The configured address.
+    pub address: HostPort,
+    /// The I/O error.
+    #[source]
+    pub source: io::Error,
+}
+
+fn hint(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => " (is another broker running here? `listeners` names the port)",
+        io::ErrorKind::PermissionDenied => " (ports below 1024 need a privilege)",
+        _ => "",
+    }
+}
+
+/// Listens on the first of the host's addresses that can be bound. An empty host means all interfaces, with both IPv6
+/// and IPv4, or only IPv4 if IPv6 is unavailable.
+pub async fn bind(address: &HostPort) -> Result<TcpListener, BindError> {
+    let failed = |source| BindError {
+        address: address.clone(),
+        source,
+    };
+    if address.host.is_empty() {
+        let both = bind_one(SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port)));
+        match both {
+            Err(error) if error.kind() != io::ErrorKind::AddrInUse => {}
+            bound => return bound.map_err(failed),
+        }
+    }
+    let resolved = lookup_host(address.to_bind()).await.map_err(failed)?;
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
+    for candidate in resolved {
+        match bind_one(candidate) {
+            Ok(listener) => return Ok(listener),
+            Err(error) => last = error,
+        }
+    }
+    Err(failed(last))
+}
+
+fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    // A restarted broker takes its port again although old connections linger in TIME_WAIT.
+    socket.set_reuse_address(true)?;
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        socket.set_only_v6(false)?;
+    }
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    TcpListener::from_std(socket.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn without_a_host_both_kinds_of_addresses_are_listened_on() {
+        let everywhere = bind(&HostPort::new("", 0)).await.unwrap();
+        let address = everywhere.local_addr().unwrap();
+        let port = address.port();
+        std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
+        if address.is_ipv6() && TcpListener::bind(("::1", 0)).await.is_ok() {
+            std::net::TcpStream::connect(("::1", port)).unwrap();
+        }
+        let taken = HostPort::new("", port);
+        let message = bind(&taken).await.unwrap_err().to_string();
+        assert!(message.contains("another broker"), "{message}");
+    }
+
+    #[tokio::test]
+    async fn a_port_in_use_is_named() {
+        let first = bind(&HostPort::new("127.0.0.1", 0)).await.unwrap();
+        let taken = HostPort::new("127.0.0.1", first.local_addr().unwrap().port());
+        let message = bind(&taken).await.unwrap_err().to_string();
+        assert!(message.contains(&taken.to_string()), "{message}");
+        assert!(message.contains("another broker"), "{message}");
+    }
+}

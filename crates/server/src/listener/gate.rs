@@ -1,0 +1,377 @@
+//! Connection limits: in total, per address, and on the accept rate.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use protocol::BrokerId;
+use security::quota::Windows;
+use storage::fs::descriptors::room_for_clients;
+use tokio::time::Instant;
+
+use metadata::ClusterImage;
+use metadata::configs::{
+    BrokerConnectionLimits, ListenerConnectionLimits, NodeDefaults, address_connection_rate,
+};
+
+/// Limits on client connections.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConnectionLimits {
+    /// `max.connections`: the limit across all client listeners.
+    pub total: usize,
+    /// `max.connections.per.ip`.
+    pub per_address: usize,
+    /// `connections.max.idle.ms`: a connection that sends no request for this long is closed.
+    pub idle: Duration,
+}
+
+impl Default for ConnectionLimits {
+    /// Kafka's defaults.
+    fn default() -> Self {
+        Self {
+            total: i32::MAX as usize,
+            per_address: i32::MAX as usize,
+            idle: Duration::from_secs(600),
+        }
+    }
+}
+
+/// Provides the current metadata image, which holds the connection limits that were set at runtime.
+pub trait ImageSource: std::fmt::Debug + Send + Sync + 'static {
+    /// The latest image.
+    fn current(&self) -> Arc<ClusterImage>;
+}
+
+/// The way back from a limit that keeps out the administrator who would raise it.
+const RUNTIME_LIMIT_ADVICE: &str = "if this limit was set at runtime and keeps administrators out, restart one broker with \
+     `--set ottla.dynamic.connection.limits.enable=false` and correct it through that broker";
+
+/// Why a connection is closed as soon as it was accepted.
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+pub(super) enum Refused {
+    #[error("max.connections={0} are open; {RUNTIME_LIMIT_ADVICE}")]
+    Total(usize),
+    #[error("max.connections.per.ip={0} are open from this address; {RUNTIME_LIMIT_ADVICE}")]
+    PerAddress(usize),
+    #[error("max.connections={0} are open at this listener")]
+    Listener(usize),
+    #[error(
+        "{open} are open, and the logs need the other file descriptors: raise the limit (ulimit -n, LimitNOFILE=), or \
+         lower max.connections"
+    )]
+    Descriptors { open: usize },
+    #[error("more than connection_creation_rate={0} a second come from this address; {RUNTIME_LIMIT_ADVICE}")]
+    TooFast(f64),
+}
+
+/// The number of tracked addresses at which idle ones are evicted.
+const ADDRESSES: usize = 10_000;
+
+/// Counts open connections; shared by the listeners of a broker.
+#[derive(Clone, Debug)]
+pub struct ConnectionGate {
+    limits: ConnectionLimits,
+    /// The source of dynamically configured limits.
+    live: Option<(Arc<dyn ImageSource>, NodeDefaults)>,
+    /// The process's file descriptor limit, and the broker whose logs have priority.
+    descriptors: Option<(u64, BrokerId)>,
+    open: Arc<Mutex<Open>>,
+    listener: Arc<Listener>,
+}
+
+/// The limits and counts of a single listener.
+#[derive(Debug, Default)]
+struct Listener {
+    counts: ListenerConnectionLimits,
+    open: Mutex<OpenHere>,
+}
+
+#[derive(Debug, Default)]
+struct OpenHere {
+    total: usize,
+    /// The recent connection rate.
+    lately: Windows,
+}
+
+#[derive(Debug, Default)]
+struct Open {
+    total: usize,
+    by_address: HashMap<IpAddr, usize>,
+    /// The recent connection rate.
+    lately: Windows,
+    /// The recent connection rate of each address that has a quota.
+    lately_from: HashMap<IpAddr, Windows>,
+}
+
+/// A connection's slot under the limits, released on drop.
+#[derive(Debug)]
+pub(super) struct Place {
+    address: IpAddr,
+    open: Arc<Mutex<Open>>,
+    listener: Arc<Listener>,
+}
+
+impl ConnectionGate {
+    /// No connections yet.
+    pub fn new(limits: ConnectionLimits) -> Self {
+        Self {
+            limits,
+            live: None,
+            descriptors: None,
+            open: Arc::default(),
+            listener: Arc::default(),
+        }
+    }
+
+    /// Returns a gate that shares these limits and adds those of one listener.
+    #[must_use]
+    pub fn of_listener(&self, name: &str) -> Self {
+        let counts = self
+            .live
+            .as_ref()
+            .map(|(_, node)| ListenerConnectionLimits::resolve(node, name));
+        Self {
+            listener: Arc::new(Listener {
+                counts: counts.unwrap_or_default(),
+                open: Mutex::default(),
+            }),
+            ..self.clone()
+        }
+    }
+
+    /// Takes the connection limits from the cluster's dynamic configuration.
+    #[must_use]
+    pub fn following(self, images: impl ImageSource, node: NodeDefaults) -> Self {
+        Self {
+            live: Some((Arc::new(images), node)),
+            ..self
+        }
+    }
+
+    /// Reserves file descriptors for this broker's logs, out of the process's `limit`.
+    #[must_use]
+    pub fn sparing_logs(self, broker: BrokerId, limit: u64) -> Self {
+        Self {
+            descriptors: Some((limit, broker)),
+            ..self
+        }
+    }
+
+    /// How many connections there are descriptors for.
+    fn room(&self) -> usize {
+        let (Some((limit, broker)), Some((images, _))) = (self.descriptors, &self.live) else {
+            return usize::MAX;
+        };
+        let replicas = match images.current().partitions_by_broker.get(&broker) {
+            Some(held) => held.len(),
+            None => 0,
+        };
+        usize::try_from(room_for_clients(limit, replicas)).unwrap_or(usize::MAX)
+    }
+
+    fn counts(&self) -> BrokerConnectionLimits {
+        match &self.live {
+            Some((images, node)) => BrokerConnectionLimits::resolve(&images.current(), node),
+            None => BrokerConnectionLimits {
+                total: self.limits.total,
+                per_address: self.limits.per_address,
+                creation_rate: u32::MAX,
+            },
+        }
+    }
+
+    pub(super) fn limits(&self) -> &ConnectionLimits {
+        &self.limits
+    }
+
+    /// Records a new connection and returns the delay before the next accept.
+    pub(super) fn pace(&self) -> Duration {
+        let now = Instant::now().into_std();
+        let wait = |lately: &mut Windows, rate: u32| {
+            lately.note(1.0, now);
+            lately.wait(rate.into(), now)
+        };
+        let here = self.listener.counts.creation_rate.unwrap_or(u32::MAX);
+        let here = wait(&mut self.listener.open.lock().lately, here);
+        let everywhere = self.counts().creation_rate;
+        wait(&mut self.open.lock().lately, everywhere).max(here)
+    }
+
+    /// The quota of an address (`connection_creation_rate`), where it has one.
+    fn rate_of(&self, address: IpAddr) -> Option<f64> {
+        let (images, node) = self.live.as_ref()?;
+        address_connection_rate(&images.current(), node, &address.to_string())
+    }
+
+    pub(super) fn admit(&self, address: IpAddr) -> Result<Place, Refused> {
+        // An IPv4 client of a dual-stack socket counts as the IPv4 client it is.
+        let address = address.to_canonical();
+        let (most, rate) = (self.counts(), self.rate_of(address));
+        let mut here = self.listener.open.lock();
+        if let Some(most) = self.listener.counts.total
+            && here.total >= most
+        {
+            return Err(Refused::Listener(most));
+        }
+        let mut open = self.open.lock();
+        if open.total >= most.total {
+            return Err(Refused::Total(most.total));
+        }
+        if open.total >= self.room() {
+            return Err(Refused::Descriptors { open: open.total });
+        }
+        let from_there = open.by_address.get(&address).copied().unwrap_or(0);
+        if from_there >= most.per_address {
+            return Err(Refused::PerAddress(most.per_address));
+        }
+        if let Some(rate) = rate
+            && !open.may_come(address, rate)
+        {
+            return Err(Refused::TooFast(rate));
+        }
+        here.total += 1;
+        open.total += 1;
+        open.by_address.insert(address, from_there + 1);
+        Ok(Place {
+            address,
+            open: Arc::clone(&self.open),
+            listener: Arc::clone(&self.listener),
+        })
+    }
+}
+
+impl Open {
+    /// Whether another connection from `address` is within its rate. Rejected connections are not counted, so a client
+    /// that keeps retrying still connects at the allowed rate.
+    fn may_come(&mut self, address: IpAddr, rate: f64) -> bool {
+        let now = Instant::now().into_std();
+        if self.lately_from.len() >= ADDRESSES {
+            self.lately_from.retain(|_, lately| !lately.is_idle(now));
+        }
+        let lately = self.lately_from.entry(address).or_default();
+        lately.note(1.0, now);
+        let in_time = lately.wait(rate, now).is_zero();
+        if !in_time {
+            lately.note(-1.0, now);
+        }
+        in_time
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.listener.open.lock().total -= 1;
+        let mut open = self.open.lock();
+        open.total -= 1;
+        if let Some(here) = open.by_address.get_mut(&self.address) {
+            *here -= 1;
+            if *here == 0 {
+                open.by_address.remove(&self.address);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::ClusterImage;
+    use protocol::{PartitionIndex, TopicId, TopicPartition};
+
+    use super::*;
+
+    #[derive(Clone, Debug, Default)]
+    struct Images(Arc<Mutex<Arc<ClusterImage>>>);
+
+    impl Images {
+        fn publish(&self, image: Arc<ClusterImage>) {
+            *self.0.lock() = image;
+        }
+    }
+
+    impl ImageSource for Images {
+        fn current(&self) -> Arc<ClusterImage> {
+            Arc::clone(&self.0.lock())
+        }
+    }
+
+    #[test]
+    fn places_are_counted_and_given_back() {
+        let gate = ConnectionGate::new(ConnectionLimits {
+            total: 3,
+            per_address: 2,
+            ..ConnectionLimits::default()
+        });
+        let (one, two): (IpAddr, IpAddr) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
+        let first = gate.admit(one).unwrap();
+        let _second = gate.admit(one).unwrap();
+        assert_eq!(gate.admit(one).unwrap_err(), Refused::PerAddress(2));
+        let _third = gate.admit(two).unwrap();
+        assert_eq!(gate.admit(two).unwrap_err(), Refused::Total(3));
+        drop(first);
+        let mapped = "::ffff:10.0.0.1".parse().unwrap();
+        let again = gate.admit(mapped).unwrap();
+        drop(again);
+        assert_eq!(gate.open.lock().by_address[&one], 1);
+    }
+
+    #[test]
+    fn limits_that_can_be_set_at_runtime_name_the_way_back() {
+        for refused in [Refused::Total(1), Refused::PerAddress(1), Refused::TooFast(1.0)] {
+            let text = refused.to_string();
+            assert!(
+                text.contains("ottla.dynamic.connection.limits.enable=false"),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn logs_keep_their_descriptors() {
+        let mut image = ClusterImage::default();
+        let held = (0..400).map(|index| TopicPartition::new(TopicId::ZERO, PartitionIndex(index)));
+        image.partitions_by_broker.insert(BrokerId(1), held.collect());
+        let images = Images::default();
+        let gate = |limit| {
+            ConnectionGate::new(ConnectionLimits::default())
+                .following(images.clone(), NodeDefaults::default())
+                .sparing_logs(BrokerId(1), limit)
+        };
+        assert_eq!(gate(1024).room(), 1024 - 128);
+        images.publish(Arc::new(image));
+        assert_eq!(gate(1024).room(), 1024 / 8);
+        assert_eq!(gate(10_000).room(), 10_000 - 128 - 800);
+        let narrow = gate(16);
+        let _places = [(); 2].map(|()| narrow.admit([10, 0, 0, 1].into()).unwrap());
+        let refused = narrow.admit([10, 0, 0, 2].into()).unwrap_err();
+        assert_eq!(refused, Refused::Descriptors { open: 2 });
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connections_come_as_fast_as_they_may() {
+        let settings = [
+            ("max.connection.creation.rate", "20"),
+            ("listener.name.slow.max.connection.creation.rate", "2"),
+            ("listener.name.slow.max.connections", "1"),
+        ];
+        let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let images = Images::default();
+        let gate = ConnectionGate::new(ConnectionLimits::default())
+            .following(images, NodeDefaults::of_broker(BrokerId(1), settings.into()));
+        let (slow, other) = (gate.of_listener("SLOW"), gate.of_listener("OTHER"));
+        let until_paced = |gate: &ConnectionGate| (1..1000).find(|_| !gate.pace().is_zero());
+        // Eleven windows of a second count.
+        assert_eq!(until_paced(&slow), Some(21));
+        assert_eq!(until_paced(&other), Some(200 - 21 + 1));
+        let address = [10, 0, 0, 1].into();
+        let _first = slow.admit(address).unwrap();
+        assert_eq!(slow.admit(address).unwrap_err(), Refused::Listener(1));
+        other.admit(address).unwrap();
+
+        let may_come = || gate.open.lock().may_come(address, 3.0);
+        assert_eq!((0..100).filter(|_| may_come()).count(), 30);
+        tokio::time::advance(Duration::from_secs(11)).await;
+        assert!(may_come());
+    }
+}

@@ -1,0 +1,121 @@
+//! A port's TLS mode, handshake and certificate renewal.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use security::Principal;
+use tokio::net::TcpStream;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info, warn};
+use transport::{Certificate, NodeTls, Renewed, ServerTls};
+
+use super::peer::Peer;
+use super::peer_policy::PeerPolicy;
+use super::sniffed::{Connection, Rewound};
+use crate::metric_names;
+
+/// How long a client may take for its side of a handshake.
+pub(super) const HANDSHAKE: Duration = Duration::from_secs(10);
+/// How often certificate files are checked for changes.
+const RENEW_EVERY: Duration = Duration::from_secs(5);
+/// The remaining certificate lifetime, in seconds, below which a warning is logged.
+const EXPIRES_SOON: i64 = 7 * 24 * 3600;
+/// The interval between repeated certificate warnings, in seconds.
+const TELL_EVERY: i64 = 24 * 3600;
+
+/// Whether the connections of a port have TLS.
+#[derive(Clone, Debug, Default)]
+pub enum Tls {
+    /// Plaintext only.
+    #[default]
+    Never,
+    /// TLS only.
+    Always(Arc<ServerTls>),
+    /// Both plaintext and TLS are accepted.
+    Either(Arc<ServerTls>),
+}
+
+impl Tls {
+    /// The mode of a node's internal port. Plaintext is always accepted, because health checks are open to everyone.
+    /// [`PeerPolicy`](super::PeerPolicy) restricts all other requests.
+    pub fn of_nodes(tls: &NodeTls) -> Self {
+        tls.server()
+            .map_or(Self::Never, |tls| Self::Either(Arc::clone(tls)))
+    }
+}
+
+/// Performs the handshake and identifies the peer. A client's certificate must map to a principal. A node's need not,
+/// because its only name may be a URI.
+pub(super) async fn accept(
+    tls: &ServerTls,
+    audience: PeerPolicy,
+    stream: Rewound<TcpStream>,
+    address: SocketAddr,
+) -> io::Result<(Connection, Peer)> {
+    let stream = tls.accept(stream).await?;
+    let shown = stream.get_ref().1.peer_certificates();
+    let certificate = match shown.and_then(|chain| chain.first()) {
+        Some(first) => Some(Certificate::read(first).map_err(io::Error::other)?),
+        None => None,
+    };
+    let principal = match &certificate {
+        None => Principal::anonymous(),
+        Some(certificate) => match tls.principal(certificate) {
+            Some(principal) => principal,
+            None if audience != PeerPolicy::Clients => Principal::anonymous(),
+            None => {
+                let subject = &certificate.subject;
+                let why =
+                    format!("ssl.principal.mapping.rules make no user of the certificate's name {subject:?}");
+                return Err(io::Error::other(why));
+            }
+        },
+    };
+    let peer = Peer::with_tls(address, certificate.as_ref(), principal);
+    Ok((Connection::Tls(Box::new(stream)), peer))
+}
+
+/// Reloads a listener's certificate when its files change, and reports its remaining lifetime, until `stop`.
+pub async fn keep_certificate(listener: Arc<str>, tls: Arc<ServerTls>, stop: CancellationToken) {
+    let mut told = 0;
+    let mut reported = None;
+    loop {
+        let read = Arc::clone(&tls);
+        match tokio::task::spawn_blocking(move || read.renew()).await {
+            Ok(Renewed::Yes) => {
+                info!(%listener, subject = tls.certificate().subject, "new connections have the renewed certificate");
+            }
+            Ok(Renewed::Refused(why)) => {
+                error!(%listener, %why, "the renewed certificate is not used; the last one still is");
+            }
+            Ok(Renewed::No) | Err(_) => {}
+        }
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = now.map_or(0, |since| since.as_secs() as i64);
+        let left = tls.certificate().not_after - now;
+        metrics::gauge!(metric_names::CERTIFICATE_EXPIRY, "listener" => listener.to_string())
+            .set(left as f64);
+        let problem = tls.validate().err().map(|problem| problem.to_string());
+        let is_due = now - told >= TELL_EVERY;
+        match &problem {
+            Some(why) if is_due || problem != reported => {
+                told = now;
+                error!(%listener, %why, "peers will reject the certificate in use");
+            }
+            None if is_due && left < EXPIRES_SOON => {
+                told = now;
+                let (file, subject) = (tls.key_store(), tls.certificate().subject);
+                warn!(%listener, file, subject, seconds = left, "the certificate expires soon: replace it with a renewed one");
+            }
+            _ => {}
+        }
+        reported = problem;
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = sleep(RENEW_EVERY) => {}
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Throttles log lines about clients that misbehave.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use tokio::time::Instant;
+
+/// The minimum interval between log lines, in milliseconds.
+const LOG_INTERVAL_MS: u64 = 10_000;
+
+/// Allows one log line per interval and counts the suppressed ones. Clones share the count.
+#[derive(Clone, Debug)]
+pub struct LogRateLimiter(Arc<LimiterState>);
+
+#[derive(Debug)]
+struct LimiterState {
+    began: Instant,
+    next_ms: AtomicU64,
+    swallowed: AtomicU64,
+}
+
+/// Permission to log one line. It displays as a suffix with the number of suppressed lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogPermit {
+    /// Lines that were not written since the last one that was.
+    pub swallowed: u64,
+}
+
+impl fmt::Display for LogPermit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.swallowed {
+            0 => Ok(()),
+            more => write!(f, " (and {more} more since the last such line)"),
+        }
+    }
+}
+
+impl Default for LogRateLimiter {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl LogRateLimiter {
+    /// Creates a limiter that allows the first line immediately.
+    pub fn new() -> Self {
+        Self(Arc::new(LimiterState {
+            began: Instant::now(),
+            next_ms: AtomicU64::new(0),
+            swallowed: AtomicU64::new(0),
+        }))
+    }
+
+    /// Returns a permit if a line may be logged now. Otherwise counts the line as suppressed.
+    pub fn may_log(&self) -> Option<LogPermit> {
+        let ledger = &self.0;
+        let now = ledger.began.elapsed().as_millis() as u64;
+        let next = ledger.next_ms.load(Ordering::Relaxed);
+        let mine = now >= next
+            && ledger
+                .next_ms
+                .compare_exchange(next, now + LOG_INTERVAL_MS, Ordering::Relaxed, Ordering::Relaxed)
+                .is_ok();
+        if mine {
+            let swallowed = ledger.swallowed.swap(0, Ordering::Relaxed);
+            Some(LogPermit { swallowed })
+        } else {
+            ledger.swallowed.fetch_add(1, Ordering::Relaxed);
+            None
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn one_line_in_a_while_tells_of_the_others() {
+        let complaints = LogRateLimiter::new();
+        assert_eq!(complaints.may_log(), Some(LogPermit { swallowed: 0 }));
+        assert_eq!(complaints.clone().may_log(), None);
+        assert_eq!(complaints.may_log(), None);
+        tokio::time::advance(Duration::from_millis(LOG_INTERVAL_MS)).await;
+        let turn = complaints.may_log().expect("it has been a while");
+        assert!(turn.to_string().contains("2 more"), "{turn}");
+    }
+}

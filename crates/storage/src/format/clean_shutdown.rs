@@ -1,0 +1,169 @@
+//! Three small checksummed files, specific to Ottla, that record how a log directory was last used.
+//!
+//! - `clean-shutdown` is written last by a process that closed every log, and removed first by the next. It contains
+//!   that run's broker epoch (KIP-966).
+//! - `last-broker-epoch` is written at registration and kept. A directory with an older epoch than the controller's is
+//!   an old copy.
+//! - `last-boot` contains the kernel's boot id, and is written once the controller knows of any earlier data loss.
+//!   After an unclean shutdown, the same id means that the page cache survived and there is no loss to report.
+
+use std::{fs, io, path::Path};
+
+use protocol::BrokerEpoch;
+
+use crate::format::properties;
+use crate::format::properties::store_checked;
+use crate::fs::durable_file::{read_if_present, remove_durably};
+
+const MARKER: &str = "clean-shutdown";
+const LAST_BOOT: &str = "last-boot";
+const LAST_EPOCH: &str = "last-broker-epoch";
+
+/// The contents of the clean-shutdown marker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CleanShutdown {
+    /// The epoch under which the broker was registered, if it was.
+    pub broker_epoch: Option<BrokerEpoch>,
+    /// The checksum of the `closed-segments` file. Earlier versions write none.
+    pub segments: Option<u32>,
+}
+
+/// The kernel's boot id. It is empty if unavailable, and every startup is then safely treated as a reboot.
+pub fn boot_id() -> String {
+    fs::read_to_string("/proc/sys/kernel/random/boot_id")
+        .map(|id| id.trim().to_owned())
+        .unwrap_or_default()
+}
+
+/// Whether `a` and `b` name the same run of the same kernel.
+pub fn same_boot(a: &str, b: &str) -> bool {
+    !a.is_empty() && a == b
+}
+
+/// Marks `dir` as cleanly closed.
+pub fn write_marker(dir: &Path, marker: &CleanShutdown) -> io::Result<()> {
+    let epoch = marker.broker_epoch.map_or(-1, BrokerEpoch::get);
+    let mut pairs = vec![("broker.epoch", epoch.to_string())];
+    pairs.extend(
+        marker
+            .segments
+            .map(|checksum| ("segments.crc32c", checksum.to_string())),
+    );
+    store_checked(&dir.join(MARKER), &pairs)
+}
+
+/// Reads the marker of `dir` and removes it durably, before anything is written to the directory.
+/// A marker that is damaged or of an unknown version marks nothing.
+pub fn take_marker(dir: &Path) -> io::Result<Option<CleanShutdown>> {
+    let path = dir.join(MARKER);
+    let marker = read_if_present(&path)?.and_then(|bytes| {
+        let epoch: i64 = load(&bytes, "broker.epoch")?.parse().ok()?;
+        Some(CleanShutdown {
+            broker_epoch: (epoch >= 0).then_some(BrokerEpoch(epoch)),
+            segments: load(&bytes, "segments.crc32c").and_then(|checksum| checksum.parse().ok()),
+        })
+    });
+    remove_durably(&path)?;
+    Ok(marker)
+}
+
+/// Removes the boot id from `dir`.
+pub fn forget_last_boot(dir: &Path) -> io::Result<()> {
+    remove_durably(&dir.join(LAST_BOOT))
+}
+
+/// Records `boot_id` in `dir`.
+pub fn write_last_boot(dir: &Path, boot_id: &str) -> io::Result<()> {
+    store_checked(&dir.join(LAST_BOOT), &[("boot.id", boot_id.to_owned())])
+}
+
+/// The boot id recorded in `dir`, or `None` if it is missing or unreadable.
+pub fn read_last_boot(dir: &Path) -> io::Result<Option<String>> {
+    Ok(read_if_present(&dir.join(LAST_BOOT))?.and_then(|bytes| load(&bytes, "boot.id")))
+}
+
+/// Records the broker epoch in `dir`.
+pub fn write_last_epoch(dir: &Path, epoch: BrokerEpoch) -> io::Result<()> {
+    store_checked(&dir.join(LAST_EPOCH), &[("broker.epoch", epoch.to_string())])
+}
+
+/// The broker epoch recorded in `dir`, or `None` if it is missing or unreadable.
+pub fn read_last_epoch(dir: &Path) -> io::Result<Option<BrokerEpoch>> {
+    let epoch = read_if_present(&dir.join(LAST_EPOCH))?
+        .and_then(|bytes| load(&bytes, "broker.epoch")?.parse().ok())
+        .filter(|&epoch: &i64| epoch >= 0);
+    Ok(epoch.map(BrokerEpoch))
+}
+
+fn load(bytes: &[u8], key: &str) -> Option<String> {
+    properties::parse_checked(bytes)?
+        .get(key)
+        .map(|&value| value.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn marker(epoch: i64) -> CleanShutdown {
+        CleanShutdown {
+            broker_epoch: Some(BrokerEpoch(epoch)),
+            segments: Some(7),
+        }
+    }
+
+    #[test]
+    fn a_marker_is_taken_once() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let dir = dir.path();
+        assert_eq!(take_marker(dir).expect("take"), None);
+        write_marker(dir, &marker(42)).expect("write");
+        assert_eq!(take_marker(dir).expect("take"), Some(marker(42)));
+        assert_eq!(take_marker(dir).expect("take"), None);
+        let bare = CleanShutdown {
+            broker_epoch: None,
+            segments: None,
+        };
+        write_marker(dir, &bare).expect("write");
+        assert_eq!(take_marker(dir).expect("take"), Some(bare));
+    }
+
+    #[test]
+    fn a_damaged_marker_marks_nothing_and_is_gone() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let dir = dir.path();
+        let path = dir.join(MARKER);
+        write_marker(dir, &marker(42)).expect("write");
+        let whole = fs::read(&path).expect("read");
+        for at in 0..whole.len() {
+            let mut damaged = whole.clone();
+            damaged[at] ^= 1;
+            fs::write(&path, &damaged).expect("write");
+            assert_eq!(take_marker(dir).expect("take"), None, "byte {at}");
+            fs::write(&path, &whole[..at]).expect("write");
+            assert_eq!(take_marker(dir).expect("take"), None, "cut at {at}");
+            assert!(!path.exists());
+        }
+    }
+
+    #[test]
+    fn the_last_epoch_is_remembered() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        assert_eq!(read_last_epoch(dir.path()).expect("read"), None);
+        write_last_epoch(dir.path(), BrokerEpoch(4)).expect("write");
+        write_last_epoch(dir.path(), BrokerEpoch(9)).expect("write");
+        assert_eq!(read_last_epoch(dir.path()).expect("read"), Some(BrokerEpoch(9)));
+        fs::write(dir.path().join(LAST_EPOCH), "version=1\nbroker.epoch=10\n").expect("write");
+        assert_eq!(read_last_epoch(dir.path()).expect("read"), None);
+    }
+
+    #[test]
+    fn the_last_boot_is_remembered_and_an_unknown_one_is_never_the_same() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        assert_eq!(read_last_boot(dir.path()).expect("read"), None);
+        write_last_boot(dir.path(), "b1").expect("write");
+        write_last_boot(dir.path(), "b2").expect("write");
+        assert_eq!(read_last_boot(dir.path()).expect("read").as_deref(), Some("b2"));
+        assert!(same_boot("b2", "b2") && !same_boot("b1", "b2") && !same_boot("", ""));
+    }
+}

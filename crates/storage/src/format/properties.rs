@@ -1,0 +1,55 @@
+//! `key=value` files, used for the small identity files of a log directory.
+//!
+//! Values are ids and numbers, so Java's escapes and continuation lines are not supported. A line that is neither a
+//! comment nor `key=value` makes the file malformed. A *checked* file begins with its version and ends with its
+//! checksum.
+
+use std::{collections::BTreeMap, io, path::Path};
+
+use crate::fs::durable_file::write_atomically;
+
+/// The only version of the checked files.
+const VERSION: &str = "1";
+
+/// The pairs of a properties text; `None` when a line is malformed or a key is there twice.
+pub(crate) fn parse(bytes: &[u8]) -> Option<BTreeMap<&str, &str>> {
+    let mut pairs = BTreeMap::new();
+    for line in str::from_utf8(bytes).ok()?.lines() {
+        let line = line.trim();
+        if line.is_empty() || line.starts_with(['#', '!']) {
+            continue;
+        }
+        let (key, value) = line.split_once('=')?;
+        if pairs.insert(key.trim(), value.trim()).is_some() {
+            return None;
+        }
+    }
+    Some(pairs)
+}
+
+/// The text of `pairs`, in their order.
+pub(crate) fn render(pairs: &[(&str, String)]) -> String {
+    pairs.iter().fold(String::new(), |text, (key, value)| {
+        text + key + "=" + value + "\n"
+    })
+}
+
+/// Replaces the file at `path` by the checked text of `pairs`, durably.
+pub(crate) fn store_checked(path: &Path, pairs: &[(&str, String)]) -> io::Result<()> {
+    let mut body = render(&[("version", VERSION.to_owned())]);
+    body += &render(pairs);
+    let crc = crc32c::crc32c(body.as_bytes());
+    body += &render(&[("crc32c", format!("{crc:08x}"))]);
+    write_atomically(path, body.as_bytes())
+}
+
+/// Parses a checked file. Returns `None` if it is damaged or has an unknown version.
+pub(crate) fn parse_checked(bytes: &[u8]) -> Option<BTreeMap<&str, &str>> {
+    let text = str::from_utf8(bytes).ok()?;
+    let (body, sum) = text.split_at(text.rfind("crc32c=")?);
+    let stored = sum.strip_prefix("crc32c=")?.strip_suffix('\n')?;
+    if stored != format!("{:08x}", crc32c::crc32c(body.as_bytes())) {
+        return None;
+    }
+    parse(body.as_bytes()).filter(|pairs| pairs.get("version") == Some(&VERSION))
+}

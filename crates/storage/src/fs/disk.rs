@@ -1,0 +1,286 @@
+//! All operations that modify a log's files. They add context to errors, and tests can pause or fail any of them.
+
+#[cfg(test)]
+pub(crate) mod power_loss;
+
+use std::{
+    fs::{DirEntry, File, OpenOptions},
+    io::{self, IoSlice, Write},
+    ops::Range,
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+};
+
+use crate::error::StorageError;
+use crate::format::TEMP_SUFFIX;
+use crate::fs::durable_file;
+
+/// Slices that one `pwritev` takes (Linux' IOV_MAX).
+const SLICES_MAX: usize = 1024;
+/// Bytes that are read and written again at once.
+const REWRITTEN_AT_ONCE: u64 = 1 << 20;
+
+/// Lists a directory sorted by name, so that processing order and crash states are reproducible on every file system.
+pub(crate) fn list(dir: &Path) -> Result<Vec<DirEntry>, StorageError> {
+    let listed = std::fs::read_dir(dir).and_then(Iterator::collect);
+    let mut entries: Vec<DirEntry> = listed.map_err(StorageError::io("list", dir))?;
+    entries.sort_unstable_by_key(DirEntry::file_name);
+    Ok(entries)
+}
+
+/// Creates an empty file for reading and writing; a leftover of the same name is replaced.
+pub(crate) fn create(path: &Path) -> Result<File, StorageError> {
+    let created = step("create", path).and_then(|()| {
+        let mut options = OpenOptions::new();
+        options
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .open(path)
+    });
+    created.map_err(StorageError::io("create", path))
+}
+
+/// Opens a file for reading.
+pub(crate) fn open(path: &Path) -> Result<File, StorageError> {
+    step("open", path)
+        .and_then(|()| File::open(path))
+        .map_err(StorageError::io("open", path))
+}
+
+/// Opens a file for reading and writing.
+pub(crate) fn open_for_write(path: &Path) -> Result<File, StorageError> {
+    step("open", path)
+        .and_then(|()| OpenOptions::new().read(true).write(true).open(path))
+        .map_err(StorageError::io("open", path))
+}
+
+/// Writes all of the slices at `position`, in as few system calls as may be.
+pub(crate) fn write_at(
+    file: &File,
+    path: &Path,
+    mut slices: &mut [IoSlice<'_>],
+    mut position: u64,
+) -> Result<(), StorageError> {
+    let error = StorageError::io("write", path);
+    if let Err(refused) = step("write", path) {
+        // Half of it may be written by then, as on a disk that fills up.
+        if let Some(first) = slices.first() {
+            let _ = rustix::io::pwrite(file, &first[..first.len() / 2], position);
+        }
+        return Err(error(refused));
+    }
+    while !slices.is_empty() {
+        let some = slices.len().min(SLICES_MAX);
+        match rustix::io::pwritev(file, &slices[..some], position) {
+            Ok(0) => return Err(error(io::ErrorKind::WriteZero.into())),
+            Ok(written) => {
+                position += written as u64;
+                IoSlice::advance_slices(&mut slices, written);
+            }
+            Err(rustix::io::Errno::INTR) => {}
+            Err(errno) => return Err(error(errno.into())),
+        }
+    }
+    Ok(())
+}
+
+/// Rewrites the bytes in `range` unchanged, so that their pages become dirty and the next sync writes them. Otherwise a
+/// sync skips pages whose write-back failed earlier, because Linux marks them clean. A crash during the rewrite is
+/// harmless.
+pub(crate) fn write_again(file: &File, path: &Path, range: Range<u64>) -> Result<(), StorageError> {
+    #[cfg(test)]
+    let range = faults::note_range(range);
+    step("rewrite", path).map_err(StorageError::io("rewrite", path))?;
+    let mut chunk = vec![0; REWRITTEN_AT_ONCE.min(range.end.saturating_sub(range.start)) as usize];
+    let mut at = range.start;
+    while at < range.end {
+        chunk.truncate((range.end - at) as usize);
+        file.read_exact_at(&mut chunk, at)
+            .map_err(StorageError::io("read", path))?;
+        file.write_all_at(&chunk, at)
+            .map_err(StorageError::io("rewrite", path))?;
+        at += chunk.len() as u64;
+    }
+    Ok(())
+}
+
+/// Truncates the file to `len` bytes and releases any preallocated space after that.
+pub(crate) fn set_len(file: &File, path: &Path, len: u64) -> Result<(), StorageError> {
+    step("truncate", path)
+        .and_then(|()| file.set_len(len))
+        .map_err(StorageError::io("truncate", path))
+}
+
+/// fdatasync.
+pub(crate) fn sync_data(file: &File, path: &Path) -> Result<(), StorageError> {
+    step("sync", path)
+        .and_then(|()| file.sync_data())
+        .map_err(StorageError::io("sync", path))
+}
+
+/// Makes creations, renames and removals in an open directory durable.
+pub(crate) fn sync_open_dir(dir: &File, path: &Path) -> Result<(), StorageError> {
+    step("sync", path)
+        .and_then(|()| dir.sync_all())
+        .map_err(StorageError::io("sync", path))
+}
+
+/// Makes creations, renames and removals in a directory durable.
+pub(crate) fn sync_dir(path: &Path) -> Result<(), StorageError> {
+    sync_open_dir(&open(path)?, path)
+}
+
+/// Makes all durable that was written to the file system of `dir`, where [that is dependable](crate::fs::syncfs).
+pub(crate) fn sync_file_system(dir: &File, path: &Path) -> Result<(), StorageError> {
+    step("syncfs", path)
+        .and_then(|()| Ok(rustix::fs::syncfs(dir)?))
+        .map_err(StorageError::io("sync the file system of", path))
+}
+
+/// Runs fdatasync on a file by path. A missing file is not an error, because retention or truncation may have removed
+/// it.
+pub(crate) fn sync_if_present(path: &Path) -> Result<(), StorageError> {
+    match open(path).and_then(|file| sync_data(&file, path)) {
+        Err(error) if error.is_not_found() => Ok(()),
+        synced => synced,
+    }
+}
+
+/// Removes a file if it exists.
+pub(crate) fn remove(path: &Path) -> Result<(), StorageError> {
+    let removed = step("remove", path).and_then(|()| std::fs::remove_file(path));
+    match removed.map_err(StorageError::io("remove", path)) {
+        Err(error) if error.is_not_found() => Ok(()),
+        removed => removed,
+    }
+}
+
+/// Renames a file; returns whether it was there.
+pub(crate) fn rename(from: &Path, to: &Path) -> Result<bool, StorageError> {
+    let renamed = step("rename", from).and_then(|()| std::fs::rename(from, to));
+    match renamed.map_err(StorageError::io("rename", from)) {
+        Err(error) if error.is_not_found() => Ok(false),
+        renamed => renamed.map(|()| true),
+    }
+}
+
+/// Gives a directory another name.
+pub(crate) fn rename_dir(from: &Path, to: &Path) -> Result<(), StorageError> {
+    step("rename", from)
+        .and_then(|()| std::fs::rename(from, to))
+        .map_err(StorageError::io("rename", from))
+}
+
+/// Creates a directory that is not there.
+pub(crate) fn create_dir(path: &Path) -> Result<(), StorageError> {
+    step("create", path)
+        .and_then(|()| std::fs::create_dir(path))
+        .map_err(StorageError::io("create", path))
+}
+
+/// Replaces a file atomically with respect to a process crash. The result is not yet durable.
+pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
+    let mut temp = path.as_os_str().to_owned();
+    temp.push(TEMP_SUFFIX);
+    let temp = PathBuf::from(temp);
+    let written = step("write", path)
+        .and_then(|()| File::create(&temp))
+        .and_then(|mut file| file.write_all(bytes))
+        .and_then(|()| std::fs::rename(&temp, path));
+    written.map_err(|error| {
+        // Remove the temporary file so that it does not waste space on a full disk. A failure is ignored.
+        let _ = std::fs::remove_file(&temp);
+        StorageError::io("write", path)(error)
+    })
+}
+
+/// Applies [`write_again`] to a whole file, if it exists.
+pub(crate) fn write_again_if_present(path: &Path) -> Result<(), StorageError> {
+    let file = match open_for_write(path) {
+        Err(error) if error.is_not_found() => return Ok(()),
+        opened => opened?,
+    };
+    let len = file.metadata().map_err(StorageError::io("stat", path))?.len();
+    write_again(&file, path, 0..len)
+}
+
+/// Replaces a small file, if it exists, with a copy, so that the next sync writes all of it. Until then a power loss
+/// may lose both, so use it only for files that can be rebuilt.
+pub(crate) fn copy_anew(path: &Path) -> Result<(), StorageError> {
+    match durable_file::read_if_present(path).map_err(StorageError::io("read", path))? {
+        Some(bytes) => replace(path, &bytes),
+        None => Ok(()),
+    }
+}
+
+/// Replaces a small file durably.
+pub(crate) fn replace_durably(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
+    step("replace", path)
+        .and_then(|()| durable_file::write_atomically(path, bytes))
+        .map_err(StorageError::io("write", path))
+}
+
+#[cfg(not(test))]
+#[expect(clippy::unnecessary_wraps, reason = "tests make steps fail")]
+fn step(_operation: &'static str, _path: &Path) -> io::Result<()> {
+    Ok(())
+}
+
+#[cfg(test)]
+use faults::step;
+
+/// Fault injection for disk operations in tests.
+#[cfg(test)]
+pub(crate) mod faults {
+    use std::{
+        cell::{Cell, RefCell},
+        io,
+        ops::Range,
+        path::Path,
+    };
+
+    type Hook = Box<dyn FnMut(&'static str, &Path) -> io::Result<()>>;
+
+    thread_local! {
+        static HOOK: RefCell<Option<Hook>> = const { RefCell::new(None) };
+        static REWRITTEN: RefCell<Range<u64>> = const { RefCell::new(0..0) };
+        static FORGETFUL: Cell<bool> = const { Cell::new(false) };
+    }
+
+    /// Which bytes the next operation, "rewrite", is about: none where a test wants to see what that is for.
+    pub(crate) fn note_range(range: Range<u64>) -> Range<u64> {
+        let range = if FORGETFUL.get() { 0..0 } else { range };
+        REWRITTEN.set(range.clone());
+        range
+    }
+
+    /// Runs `body` without anything being written again.
+    pub(crate) fn without_rewriting<T>(body: impl FnOnce() -> T) -> T {
+        FORGETFUL.set(true);
+        let result = body();
+        FORGETFUL.set(false);
+        result
+    }
+
+    /// Which bytes the last "rewrite" was about.
+    pub(crate) fn rewritten() -> Range<u64> {
+        REWRITTEN.with_borrow(Clone::clone)
+    }
+
+    pub(crate) fn step(operation: &'static str, path: &Path) -> io::Result<()> {
+        HOOK.with_borrow_mut(|hook| hook.as_mut().map_or(Ok(()), |hook| hook(operation, path)))
+    }
+
+    /// Runs `body` with `hook` called before each operation of this thread; its error is the operation's.
+    pub(crate) fn with<T>(
+        hook: impl FnMut(&'static str, &Path) -> io::Result<()> + 'static,
+        body: impl FnOnce() -> T,
+    ) -> T {
+        HOOK.with_borrow_mut(|slot| *slot = Some(Box::new(hook)));
+        let result = body();
+        HOOK.with_borrow_mut(|slot| *slot = None);
+        result
+    }
+}

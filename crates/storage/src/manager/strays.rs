@@ -1,0 +1,494 @@
+//! Stray replicas: partition directories that are no longer in use but are kept until their topic's deletion is
+//! committed.
+//!
+//! Metadata that omits a replica may itself be wrong, for example if the quorum is empty or was restored from a backup.
+//! So the directory is only renamed to `topic-N.<id>-stray`, and a small file in it records the reason. If the metadata
+//! assigns the replica again, the directory is renamed back. Otherwise [`LogManager::aside`] lists it until
+//! [`LogManager::topic_deleted`] or [`LogManager::remove_aside`] removes it.
+
+use std::{
+    fmt, fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use protocol::{DirectoryId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
+
+use super::{
+    LogManager, Monotonic, Offline,
+    deletion_clock::wall_clock_ms,
+    directory::PartitionOffsets,
+    names::{self, Suffix},
+};
+use crate::error::StorageError;
+use crate::format::checkpoint::PartitionName;
+use crate::format::epochs::EpochCache;
+use crate::format::{EPOCH_CHECKPOINT_FILE, partition_metadata, properties};
+use crate::fs::disk;
+use crate::fs::durable_file::{read_if_present, remove_durably};
+use crate::log::Log;
+use crate::log_config::LogConfig;
+
+/// The file in a stray directory that records why and when it became stray, and which partition it held.
+const NOTE: &str = "aside.properties";
+
+/// The reason why a replica became stray.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StrayReason {
+    /// The metadata did not assign the replica to this broker. It is restored if it is assigned again.
+    UnknownToMetadata,
+    /// The replica was reassigned away from this broker, and the partition is not yet fully replicated elsewhere. It is
+    /// restored if it is assigned again.
+    Reassigned,
+    /// The directory has no topic id. It is restored at the next startup if it has one by then.
+    Unidentified,
+    /// A replica of another topic needed the directory name. It is restored if it is assigned again.
+    NameTaken,
+    /// The metadata named another log directory, or did not select one of several copies. It is restored if the
+    /// metadata names this directory.
+    LiesElsewhere,
+    /// The replica was damaged, lost or failed, and was rebuilt once nothing depended on it. It is never restored.
+    Damaged,
+    /// The replica moved to another log directory, and the new copy is not yet known to be safe.
+    MovedAway,
+    /// A recovery restarted the partition with an empty log, so no replica has these records. It is never restored.
+    Superseded,
+}
+
+impl StrayReason {
+    const ALL: [Self; 6] = [
+        Self::UnknownToMetadata,
+        Self::Unidentified,
+        Self::NameTaken,
+        Self::LiesElsewhere,
+        Self::Damaged,
+        Self::MovedAway,
+    ];
+
+    /// The reason's identifier in files and tables.
+    pub const fn code(self) -> &'static str {
+        match self {
+            // Older versions and scripts know one code for both; the note has a second key.
+            Self::UnknownToMetadata | Self::Reassigned => "unknown-to-metadata",
+            Self::Unidentified => "unidentified",
+            Self::NameTaken => "name-taken",
+            Self::LiesElsewhere => "lies-elsewhere",
+            Self::Damaged => "damaged",
+            Self::MovedAway => "moved-away",
+            Self::Superseded => "superseded",
+        }
+    }
+
+    fn parse(code: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|reason| reason.code() == code)
+    }
+}
+
+impl fmt::Display for StrayReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::UnknownToMetadata => "the metadata did not have the replica on this broker",
+            Self::Reassigned => "the replica was reassigned, and the other replicas are not all in sync yet",
+            Self::Unidentified => "its topic id is unknown",
+            Self::NameTaken => "another topic's replica took its name",
+            Self::LiesElsewhere => "the metadata did not have the replica in this log directory",
+            Self::Damaged => "it was damaged, and the replica was rebuilt",
+            Self::MovedAway => "the replica moved to another log directory",
+            Self::Superseded => "the partition was recovered with an empty log; no replica has these records",
+        })
+    }
+}
+
+/// A stray replica's directory.
+#[derive(Clone, Debug)]
+pub struct StrayLog {
+    /// The directory name, which [`LogManager::remove_aside`] takes.
+    pub name: String,
+    /// The directory's path.
+    pub path: PathBuf,
+    /// The log directory that contains it.
+    pub directory: DirectoryId,
+    /// The topic name when it became stray. `None` if it was too long for the directory name and is not recorded
+    /// elsewhere.
+    pub topic: Option<TopicName>,
+    /// The partition index, if the topic is known.
+    pub partition: Option<PartitionIndex>,
+    /// The topic id, if the directory records it.
+    pub topic_id: Option<TopicId>,
+    /// Bytes of its files.
+    pub bytes: u64,
+    /// When it became stray, in ms since 1970 by this machine's clock.
+    pub since_ms: i64,
+    /// Why it became stray.
+    pub reason: StrayReason,
+    /// The leader epoch of its last record, as far as its files say.
+    pub last_epoch: Option<LeaderEpoch>,
+    /// The log end offset, if it was recorded.
+    log_end: Option<Offset>,
+    /// Its last checkpointed offsets.
+    offsets: PartitionOffsets,
+}
+
+impl StrayLog {
+    /// Loads the stray at `path` from its properties file, or from its name if an earlier version renamed it.
+    pub(super) fn load(path: &Path, directory: DirectoryId) -> Self {
+        let name = path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
+        let topic_id = partition_metadata::load(path).ok().flatten();
+        let note = StrayProperties::load(path);
+        let (topic, partition) = note
+            .as_ref()
+            .and_then(|note| note.partition.clone())
+            .or_else(|| names::parse_suffixed(&name, Suffix::Stray))
+            .unzip();
+        let reason = match topic_id {
+            Some(_) => StrayReason::UnknownToMetadata,
+            None => StrayReason::Unidentified,
+        };
+        Self {
+            path: path.to_owned(),
+            directory,
+            topic,
+            partition,
+            topic_id,
+            bytes: bytes_in(path),
+            since_ms: note
+                .as_ref()
+                .map_or_else(|| renamed_ms(path), |note| note.since_ms),
+            reason: note.as_ref().map_or(reason, |note| note.reason),
+            last_epoch: last_epoch(path),
+            log_end: note.as_ref().and_then(|note| note.log_end),
+            offsets: note.map(|note| note.offsets).unwrap_or_default(),
+            name,
+        }
+    }
+
+    /// The partition name, if the replica became stray only because it had no topic id and it now has one.
+    pub(super) fn identified_since(self) -> Option<PartitionName> {
+        let is_known = self.reason == StrayReason::Unidentified && self.topic_id.is_some();
+        self.topic.zip(self.partition).filter(|_| is_known)
+    }
+
+    fn is_of(&self, partition: TopicPartition, (topic, _): &PartitionName) -> bool {
+        self.topic_id == Some(partition.topic_id)
+            && self.partition == Some(partition.partition)
+            && self.topic.as_ref() == Some(topic)
+    }
+
+    /// Whether this was the broker's current replica when it became stray, regardless of the current assignment.
+    fn was_the_replica(&self) -> bool {
+        match self.reason {
+            StrayReason::UnknownToMetadata
+            | StrayReason::Reassigned
+            | StrayReason::Unidentified
+            | StrayReason::NameTaken => true,
+            StrayReason::LiesElsewhere
+            | StrayReason::MovedAway
+            | StrayReason::Damaged
+            | StrayReason::Superseded => false,
+        }
+    }
+}
+
+fn last_epoch(dir: &Path) -> Option<LeaderEpoch> {
+    let text = read_if_present(&dir.join(EPOCH_CHECKPOINT_FILE)).ok().flatten()?;
+    let epochs = EpochCache::from_text(&String::from_utf8_lossy(&text)).ok()?;
+    epochs.latest()
+}
+
+/// The contents of a stray's properties file.
+#[derive(Clone, Debug)]
+struct StrayProperties {
+    partition: Option<PartitionName>,
+    since_ms: i64,
+    reason: StrayReason,
+    log_end: Option<Offset>,
+    offsets: PartitionOffsets,
+}
+
+impl StrayProperties {
+    fn store(&self, dir: &Path) -> Result<(), StorageError> {
+        // Older versions would restore a stray with an unknown reason, but never restore a damaged one.
+        let stored = match self.reason {
+            StrayReason::Superseded => StrayReason::Damaged,
+            reason => reason,
+        };
+        let mut pairs = vec![
+            ("reason", stored.code().to_owned()),
+            ("since.ms", self.since_ms.to_string()),
+        ];
+        if self.reason == StrayReason::Reassigned {
+            pairs.push(("reassigned", true.to_string()));
+        }
+        if self.reason == StrayReason::Superseded {
+            pairs.push(("superseded", true.to_string()));
+        }
+        if let Some((topic, partition)) = &self.partition {
+            pairs.push(("topic", topic.to_string()));
+            pairs.push(("partition", partition.to_string()));
+        }
+        let offsets = [
+            ("log.end", self.log_end),
+            ("recovery.point", self.offsets.recovery_point),
+            ("log.start", self.offsets.log_start),
+            ("first.dirty", self.offsets.first_dirty),
+        ];
+        let known = offsets
+            .into_iter()
+            .filter_map(|(key, offset)| Some((key, offset?.to_string())));
+        pairs.extend(known);
+        let path = dir.join(NOTE);
+        properties::store_checked(&path, &pairs).map_err(StorageError::io("write", &path))
+    }
+
+    fn load(dir: &Path) -> Option<Self> {
+        let bytes = read_if_present(&dir.join(NOTE)).ok()??;
+        let pairs = properties::parse_checked(&bytes)?;
+        let topic = pairs.get("topic").and_then(|topic| TopicName::new(topic).ok());
+        let partition = pairs.get("partition").and_then(|index| index.parse().ok());
+        let offset = |key| {
+            let told: Option<i64> = pairs.get(key).and_then(|told| told.parse().ok());
+            told.filter(|&offset| offset >= 0).map(Offset)
+        };
+        Some(Self {
+            partition: topic.zip(partition.map(PartitionIndex)),
+            since_ms: pairs.get("since.ms")?.parse().ok()?,
+            reason: match StrayReason::parse(pairs.get("reason")?)? {
+                StrayReason::UnknownToMetadata if pairs.contains_key("reassigned") => StrayReason::Reassigned,
+                StrayReason::Damaged if pairs.contains_key("superseded") => StrayReason::Superseded,
+                reason => reason,
+            },
+            log_end: offset("log.end"),
+            offsets: PartitionOffsets {
+                topic_id: None,
+                recovery_point: offset("recovery.point"),
+                log_start: offset("log.start"),
+                first_dirty: offset("first.dirty"),
+            },
+        })
+    }
+}
+
+/// Records in the directory why it is about to become stray. If the write fails, only the directory name describes it.
+pub(super) fn note_reason(
+    dir: &Path,
+    name: &PartitionName,
+    reason: StrayReason,
+    offsets: PartitionOffsets,
+    log_end: Option<Offset>,
+) {
+    let note = StrayProperties {
+        partition: Some(name.clone()),
+        since_ms: wall_clock_ms(),
+        reason,
+        log_end,
+        offsets,
+    };
+    if let Err(error) = note.store(dir)
+        && dir.is_dir()
+    {
+        tracing::warn!(dir = %dir.display(), %error, "cannot record why the replica is stray");
+    }
+}
+
+/// Removes the properties file from a restored directory.
+pub(super) fn forget_reason(dir: &Path) {
+    if let Err(error) = remove_durably(&dir.join(NOTE)) {
+        // The file is ignored outside a stray directory.
+        tracing::debug!(dir = %dir.display(), %error, "cannot remove the restored replica's aside.properties");
+    }
+}
+
+/// The error of [`LogManager::remove_aside`].
+#[derive(Debug, thiserror::Error)]
+pub enum RemoveStrayError {
+    /// No stray replica has this name.
+    #[error("no stray replica named {0:?} exists in this broker's log directories")]
+    Unknown(String),
+    /// A disk operation failed.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+impl LogManager {
+    /// Lists the stray replicas in the online log directories, oldest first. Not blocking.
+    pub fn aside(&self) -> Vec<StrayLog> {
+        self.aside_where(|_| true)
+    }
+
+    /// The sizes of the directory's strays that are used again if their partition is assigned to this broker: at most
+    /// `limit`, the largest first. Not blocking.
+    pub fn reusable_strays(&self, directory: DirectoryId, limit: usize) -> Vec<(TopicPartition, u64)> {
+        let aside = self.aside.lock();
+        let mut strays: Vec<_> = aside
+            .iter()
+            .filter(|log| log.directory == directory && log.was_the_replica())
+            .filter_map(|log| Some((TopicPartition::new(log.topic_id?, log.partition?), log.bytes)))
+            .collect();
+        drop(aside);
+        strays.sort_unstable_by_key(|&(_, bytes)| std::cmp::Reverse(bytes));
+        strays.truncate(limit);
+        strays
+    }
+
+    /// Like [`LogManager::aside`], but filtered, because there may be as many strays as replicas.
+    fn aside_where(&self, is_wanted: impl Fn(&StrayLog) -> bool) -> Vec<StrayLog> {
+        let online = self.online_directories();
+        let aside = self.aside.lock();
+        let wanted = aside
+            .iter()
+            .filter(|log| is_wanted(log) && online.contains(&log.directory));
+        let mut wanted: Vec<StrayLog> = wanted.cloned().collect();
+        drop(aside);
+        wanted.sort_by(|a, b| (a.since_ms, &a.name).cmp(&(b.since_ms, &b.name)));
+        wanted
+    }
+
+    /// Permanently removes the stray with this name. Its files are deleted in the background.
+    pub fn remove_aside(&self, name: &str) -> Result<StrayLog, RemoveStrayError> {
+        let Some(log) = self.aside_where(|log| log.name == name).pop() else {
+            return Err(RemoveStrayError::Unknown(name.to_owned()));
+        };
+        self.discard_aside(&log, false)?;
+        Ok(log)
+    }
+
+    /// Removes the strays of a topic that the metadata has deleted. Blocking.
+    pub fn topic_deleted(&self, topic_id: TopicId) -> Result<(), StorageError> {
+        let of_topic = self.aside_where(|log| log.topic_id == Some(topic_id));
+        of_topic
+            .iter()
+            .map(|log| self.discard_aside(log, true))
+            .fold(Ok(()), Result::and)
+    }
+
+    /// Adds a directory to the list of strays.
+    pub(super) fn note_aside(&self, path: &Path, directory: usize) {
+        let log = StrayLog::load(path, self.directories[directory].id());
+        self.aside.lock().push(log);
+    }
+
+    /// Renames a stray for removal. `counts` is true for a topic deletion, which also deletes the replica itself, so
+    /// that the next startup does not report it as missing.
+    fn discard_aside(&self, log: &StrayLog, counts: bool) -> Result<(), StorageError> {
+        let Some(home) = self.online(log.directory).map(|at| &self.directories[at]) else {
+            return Err(StorageError::Offline {
+                directory: log.directory,
+            });
+        };
+        let to = home.path().join(names::as_deleted(&log.name));
+        match disk::rename_dir(&log.path, &to) {
+            Err(error) if !error.is_not_found() => {
+                home.health().note(&error);
+                return Err(error);
+            }
+            // It was removed manually.
+            Err(_) => {}
+            Ok(()) => {
+                if !counts {
+                    let identity = to.join(partition_metadata::FILE_NAME);
+                    remove_durably(&identity).map_err(StorageError::io("remove", &identity))?;
+                }
+                tracing::info!(dir = %log.path.display(), bytes = log.bytes, "removed a stray replica");
+                self.schedule_removal(to, Monotonic::now());
+            }
+        }
+        self.aside.lock().retain(|other| other.path != log.path);
+        Ok(())
+    }
+
+    /// Restores a stray replica unchanged, when the metadata assigns it and the broker has no other copy. Among several
+    /// strays, it picks the latest one in the log directory that the metadata names. The caller holds the name lock.
+    pub(super) fn take_back(
+        &self,
+        partition: TopicPartition,
+        name: &PartitionName,
+        home: Option<DirectoryId>,
+        config: &LogConfig,
+    ) -> Result<Option<Arc<Log>>, StorageError> {
+        let may_return = |log: &StrayLog| {
+            log.is_of(partition, name)
+                && !matches!(log.reason, StrayReason::Damaged | StrayReason::Superseded)
+        };
+        let mut candidates = self.aside_where(may_return);
+        let named = candidates.iter().rposition(|log| Some(log.directory) == home);
+        let Some(at) = named.or_else(|| candidates.iter().rposition(StrayLog::was_the_replica)) else {
+            return Ok(None);
+        };
+        let log = candidates.swap_remove(at);
+        let Some(directory) = self.online(log.directory) else {
+            return Ok(None);
+        };
+        let home = &self.directories[directory];
+        self.free_place(directory, name)?;
+        if home.is_given_up(name) {
+            self.checkpoint_directory(directory)?;
+        }
+        let dir = home.partition_dir(name);
+        match disk::rename_dir(&log.path, &dir) {
+            Err(error) if error.is_not_found() => {
+                self.aside.lock().retain(|other| other.path != log.path);
+                return Ok(None);
+            }
+            renamed => renamed.inspect_err(|error| home.health().note(error))?,
+        }
+        self.aside.lock().retain(|other| other.path != log.path);
+        forget_reason(&dir);
+        tracing::warn!(%partition, dir = %dir.display(), from = %log.path.display(),
+            "the metadata assigns the replica again; restoring it from its stray directory");
+        let offsets = PartitionOffsets {
+            topic_id: Some(partition.topic_id),
+            ..log.offsets
+        };
+        home.keep_offline(name, offsets);
+        // From here on it is the replica, whether it opens or not.
+        let offline = Offline {
+            name: name.clone(),
+            directory,
+            dir,
+            reason: "it was restored from a stray directory and has not opened yet".to_owned(),
+            may_open: true,
+        };
+        self.replicas.write().offline.insert(partition, offline.clone());
+        home.sync()?;
+        self.open_again(partition, offline, config.clone()).map(Some)
+    }
+
+    /// Removes the old copies of replicas that have moved to another directory and are intact there. They are left over
+    /// if the process stopped or a disk operation failed before their removal.
+    pub(super) fn discard_moved_away_copies(&self) {
+        for aside in self.aside_where(|log| log.reason == StrayReason::MovedAway) {
+            let id = aside.topic_id.zip(aside.partition);
+            let partition = id.map(|(topic_id, index)| TopicPartition::new(topic_id, index));
+            let hosted = partition.and_then(|id| self.replicas.read().hosted.get(&id).cloned());
+            let Some(hosted) = hosted else { continue };
+            let home = &self.directories[hosted.directory];
+            let has_all = aside
+                .log_end
+                .is_some_and(|end| hosted.log.durable_offset() >= end);
+            if home.id() != aside.directory
+                && has_all
+                && home.sync().is_ok()
+                && let Err(error) = self.discard_aside(&aside, false)
+            {
+                tracing::warn!(dir = %aside.path.display(), %error, "cannot remove the old copy of a moved log");
+            }
+        }
+    }
+}
+
+/// Bytes of the files in a directory.
+fn bytes_in(dir: &Path) -> u64 {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let sizes = entries.filter_map(|entry| entry.metadata().ok());
+    sizes.map(|metadata| metadata.len()).sum()
+}
+
+/// When the directory was renamed or last modified, in ms since 1970.
+fn renamed_ms(dir: &Path) -> i64 {
+    fs::metadata(dir).map_or(0, |metadata| metadata.ctime().saturating_mul(1000))
+}
