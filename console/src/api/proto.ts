@@ -938,6 +938,7 @@ export interface ScramLogin {
 export interface SetPasswordRequest {
   user: string;
   keys: ScramKeys[];
+  keepOtherMechanisms: boolean;
 }
 
 export interface ScramKeys {
@@ -954,6 +955,7 @@ export interface SetPasswordResponse {
 
 export interface RemoveUserRequest {
   user: string;
+  mechanisms: string[];
 }
 
 export interface RemoveUserResponse {

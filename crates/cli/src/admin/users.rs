@@ -76,6 +76,7 @@ impl Users {
                 let request = SetPasswordRequest {
                     user,
                     keys: keys.collect::<anyhow::Result<_>>()?,
+                    keep_other_mechanisms: false,
                 };
                 self.target.run(async |mut client| {
                     check(answer(client.set_password(request).await)?.error.as_ref())?;
@@ -84,7 +85,10 @@ impl Users {
                 })
             }
             Action::Remove { user } => self.target.run(async |mut client| {
-                let request = RemoveUserRequest { user: user.clone() };
+                let request = RemoveUserRequest {
+                    user: user.clone(),
+                    mechanisms: Vec::new(),
+                };
                 check(answer(client.remove_user(request).await)?.error.as_ref())?;
                 print_line!("{user} no longer has a password");
                 Ok(ExitCode::SUCCESS)

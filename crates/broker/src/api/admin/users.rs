@@ -38,30 +38,43 @@ pub(super) async fn set_password(
 ) -> Result<SetPasswordResponse, Status> {
     if request.keys.is_empty() {
         return Err(Status::invalid_argument(
-            "no keys: the user could not log in; to that end there is RemoveUser",
+            "the request has no SCRAM credentials; to remove the user, call RemoveUser",
         ));
     }
     let mut credentials = BTreeMap::new();
     for keys in request.keys {
         let mechanism = mechanism(&keys.mechanism)?;
         if credentials.insert(mechanism, credential(keys)).is_some() {
-            let why = format!("the request has two keys for {}", mechanism.name());
+            let why = format!("the request has two credentials for {}", mechanism.name());
             return Err(Status::invalid_argument(why));
         }
     }
     let (timeout_ms, deadline) = patience(None);
-    let set = service.replace_scram_credentials(&request.user, credentials, timeout_ms, deadline);
+    let replaced: &[_] = if request.keep_other_mechanisms {
+        &[]
+    } else {
+        &ScramMechanism::ALL
+    };
+    let set = service.replace_scram_credentials(&request.user, credentials, replaced, timeout_ms, deadline);
     let error = set.await.map_err(|error| status(&error))?;
     Ok(SetPasswordResponse { error })
 }
 
-/// Removes all of a user's credentials.
+/// Removes a user's credentials for the named mechanisms, or else for all.
 pub(super) async fn remove(
     service: &Service,
     request: RemoveUserRequest,
 ) -> Result<RemoveUserResponse, Status> {
     let (timeout_ms, deadline) = patience(None);
-    let removed = service.replace_scram_credentials(&request.user, BTreeMap::new(), timeout_ms, deadline);
+    let named = request.mechanisms.iter().map(|name| mechanism(name));
+    let named = named.collect::<Result<Vec<_>, _>>()?;
+    let replaced: &[_] = if named.is_empty() {
+        &ScramMechanism::ALL
+    } else {
+        &named
+    };
+    let removed =
+        service.replace_scram_credentials(&request.user, BTreeMap::new(), replaced, timeout_ms, deadline);
     let error = removed.await.map_err(|error| status(&error))?;
     Ok(RemoveUserResponse { error })
 }
@@ -70,7 +83,9 @@ fn mechanism(name: &str) -> Result<ScramMechanism, Status> {
     let mut known = ScramMechanism::ALL.into_iter();
     known.find(|known| known.name() == name).ok_or_else(|| {
         let [one, other] = ScramMechanism::ALL.map(ScramMechanism::name);
-        Status::invalid_argument(format!("{name:?} is no mechanism: {one} or {other}"))
+        Status::invalid_argument(format!(
+            "{name:?} is not a SCRAM mechanism; expected {one} or {other}"
+        ))
     })
 }
 

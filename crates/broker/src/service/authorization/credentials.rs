@@ -93,17 +93,19 @@ impl Service {
         Ok(results)
     }
 
-    /// Replaces all of a user's credentials. An empty map removes them all.
+    /// Sets `credentials`, and deletes the user's other credentials for the mechanisms in `replaced`.
     pub(crate) async fn replace_scram_credentials(
         &self,
         user: &str,
         credentials: BTreeMap<ScramMechanism, ScramCredential>,
+        replaced: &[ScramMechanism],
         timeout_ms: u32,
         deadline: Instant,
     ) -> Result<Option<KafkaError>, ControllerError> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         let known = self.all_scram_users(grant).logins(user);
-        let mut wanted: BTreeMap<_, _> = known.iter().map(|login| (login.mechanism, None)).collect();
+        let deleted = known.iter().filter(|login| replaced.contains(&login.mechanism));
+        let mut wanted: BTreeMap<_, _> = deleted.map(|login| (login.mechanism, None)).collect();
         let set = credentials.into_iter();
         wanted.extend(set.map(|(mechanism, credential)| (mechanism, Some(credential))));
         if wanted.is_empty() {
@@ -142,6 +144,6 @@ impl Service {
 }
 
 fn only_for_super_users(user: &str) -> KafkaError {
-    let why = format!("{user:?} is one of super.users: only they change its password");
+    let why = format!("{user:?} is in super.users, so only a super user may change its password");
     kafka_error(ErrorCode::ClusterAuthorizationFailed, why)
 }
