@@ -12,7 +12,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 . scripts/requirements.sh
-require cargo cc make kcat kill faketime node npm
+require cargo cc make kcat kill faketime node npm openssl java
 
 export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
 export CLIENTS_SEED="${CLIENTS_SEED:-1}"

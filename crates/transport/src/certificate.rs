@@ -4,12 +4,10 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use protocol::BrokerId;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::distinguished_name;
+use crate::{StoreContents, distinguished_name};
 
 /// The prefix of the URI alternative name in a node's certificate. The `node.id` follows it.
 pub const NODE_URI: &str = "ottla://node/";
@@ -19,6 +17,8 @@ pub const NODE_URI: &str = "ottla://node/";
 pub struct Certificate {
     /// Its distinguished name, as Java writes it: the last part first, without blanks.
     pub subject: String,
+    /// The distinguished name of its issuer.
+    pub issuer: String,
     /// DNS names, addresses and URIs that it is for.
     pub alternative_names: BTreeSet<String>,
     /// When it expires, in seconds since 1970.
@@ -41,16 +41,18 @@ impl Certificate {
         let names = names.iter().flat_map(|names| &names.value.general_names);
         Ok(Self {
             subject: distinguished_name::as_java(certificate.subject()),
+            issuer: distinguished_name::as_java(certificate.issuer()),
             alternative_names: names.filter_map(text).collect(),
             not_after: certificate.validity().not_after.timestamp(),
         })
     }
 
-    /// Reads the first certificate of a PEM text.
-    pub fn first_of(pem: &[u8]) -> Result<Self, UnreadableCertificate> {
-        let der =
-            CertificateDer::from_pem_slice(pem).map_err(|error| UnreadableCertificate(error.to_string()))?;
-        Self::read(&der)
+    /// Reads the first certificate of a store that needs no password for that: PEM or JKS.
+    pub fn first_of(store: &[u8]) -> Result<Self, UnreadableCertificate> {
+        let contents = StoreContents::of_trust_store(store, None)
+            .map_err(|error| UnreadableCertificate(format!("its store {error}")))?;
+        let first = contents.certificates.first();
+        Self::read(first.ok_or_else(|| UnreadableCertificate("there is none".to_owned()))?)
     }
 
     /// The node id in the certificate, or `None` if it is not a node certificate.
@@ -74,7 +76,7 @@ fn text(name: &GeneralName<'_>) -> Option<String> {
     }
 }
 
-fn address(bytes: &[u8]) -> Option<IpAddr> {
+pub(crate) fn address(bytes: &[u8]) -> Option<IpAddr> {
     match bytes.len() {
         4 => <[u8; 4]>::try_from(bytes).ok().map(IpAddr::from),
         _ => <[u8; 16]>::try_from(bytes).ok().map(IpAddr::from),

@@ -4,23 +4,29 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 
-use rustls::ClientConfig;
+use rustls::client::ResolvesClientCert;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::ServerName;
-use security::tls::{KeyStore, TlsVersion, TrustStore};
+use rustls::sign::CertifiedKey;
+use rustls::{ClientConfig, SignatureScheme};
+use security::tls::{ClientTlsSettings, KeyStore, StorePasswords, TlsVersion, TrustStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::ServerTls;
-use crate::material::{Keys, TlsError, provider, roots, versions};
+use crate::keys::KeyEntry;
+use crate::material::{TlsError, provider, versions};
 use crate::renewable::{Renewable, Renewed};
 use crate::source::{Source, Texts};
+use crate::trust::{AnyServer, HostCheck, ServerVerifier, TrustAnchors};
+use crate::validation::{Usage, parse};
 
 /// A TLS client's current trust store and key store.
 pub struct ClientTls(Origin);
 
 enum Origin {
-    Files(Box<Renewable<Arc<ClientConfig>>>),
+    Files(Box<Renewable<Arc<ClientConfig>>>, HostCheck),
     /// A node presents the same certificate at both ends, so one validation decides for both.
     Node(Arc<ServerTls>),
 }
@@ -34,11 +40,22 @@ impl fmt::Debug for ClientTls {
 impl ClientTls {
     /// Trusts servers whose certificates chain to `trust`, and presents the certificate in `keys` on request.
     pub fn new(keys: Option<KeyStore>, trust: TrustStore) -> Result<Self, TlsError> {
-        let source = Source {
+        Self::with_settings(&ClientTlsSettings {
             keys,
-            trust: Some(trust),
+            trust,
+            passwords: StorePasswords::default(),
+            verify_host_name: true,
+        })
+    }
+
+    /// Reads the stores of a client's configuration.
+    pub fn with_settings(settings: &ClientTlsSettings) -> Result<Self, TlsError> {
+        let host_check = HostCheck {
+            enabled: settings.verify_host_name,
+            expects_node: false,
         };
-        Renewable::new(source, config).map(|files| Self(Origin::Files(Box::new(files))))
+        let files = Renewable::new(settings.into(), |source, texts| read(source, texts, host_check))?;
+        Ok(Self(Origin::Files(Box::new(files), host_check)))
     }
 
     /// Uses the stores of a node's internal port.
@@ -48,10 +65,9 @@ impl ClientTls {
 
     /// Performs the TLS handshake. The server's certificate must be valid for `host`.
     pub async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        let name = ServerName::try_from(host.to_owned())
-            .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, format!("{host}: {error}")))?;
+        let name = server_name(host)?;
         let config = match &self.0 {
-            Origin::Files(files) => Arc::clone(&*files.current()),
+            Origin::Files(files, _) => Arc::clone(&*files.current()),
             Origin::Node(server) => server.client_config().expect("a node has both configurations"),
         };
         TlsConnector::from(config).connect(name, stream).await
@@ -60,27 +76,94 @@ impl ClientTls {
     /// Reloads the files, and uses them if they have changed and are valid.
     pub fn renew(&self) -> Renewed {
         match &self.0 {
-            Origin::Files(files) => files.renew(|source, texts, _| config(source, texts)),
+            Origin::Files(files, host_check) => {
+                files.renew(|source, texts, _| read(source, texts, *host_check))
+            }
             Origin::Node(server) => server.renew(),
         }
     }
 }
 
-pub(crate) fn config(source: &Source, texts: &Texts) -> Result<Arc<ClientConfig>, TlsError> {
-    let refused = |error| TlsError::Refused {
-        place: source.keys_place(),
-        source: error,
-    };
-    let roots = roots(source, texts)?.ok_or_else(|| TlsError::NoCertificate(source.trust_place()))?;
-    let config = ClientConfig::builder_with_provider(provider(&[])?)
-        .with_protocol_versions(&versions(&TlsVersion::ALL))
-        .map_err(refused)?
-        .with_root_certificates(roots);
-    let mut config = match Keys::read(source, texts)? {
-        Some(Keys { key, chain, .. }) => config.with_client_auth_cert(chain, key).map_err(refused)?,
-        None => config.with_no_client_auth(),
-    };
-    // These connections carry only gRPC.
+/// A TLS client for health checks only: it does not authenticate the server.
+///
+/// A check sends no secret, and connects to an address that the certificate rarely names. It must also pass while the node
+/// serves an older certificate than the one on disk.
+#[derive(Debug)]
+pub struct HealthCheckTls(Arc<ClientConfig>);
+
+impl HealthCheckTls {
+    /// Presents a certificate from `keys` on request.
+    pub fn new(keys: Option<KeyStore>, passwords: StorePasswords) -> Result<Self, TlsError> {
+        let source = Source {
+            keys,
+            trust: None,
+            passwords,
+        };
+        let entries = KeyEntry::read(&source, &source.read()?, Usage::Client)?;
+        let verifier = AnyServer(provider(&[])?.signature_verification_algorithms);
+        Ok(Self(Arc::new(config(Arc::new(verifier), &entries)?)))
+    }
+
+    /// Wraps a blocking stream. The handshake happens on the first read or write.
+    pub fn connect<S: io::Read + io::Write>(
+        &self,
+        host: &str,
+        stream: S,
+    ) -> io::Result<impl io::Read + io::Write + use<S>> {
+        let connection = rustls::ClientConnection::new(Arc::clone(&self.0), server_name(host)?);
+        Ok(rustls::StreamOwned::new(
+            connection.map_err(io::Error::other)?,
+            stream,
+        ))
+    }
+}
+
+fn server_name(host: &str) -> io::Result<ServerName<'static>> {
+    ServerName::try_from(host.to_owned())
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, format!("{host}: {error}")))
+}
+
+fn read(source: &Source, texts: &Texts, host_check: HostCheck) -> Result<Arc<ClientConfig>, TlsError> {
+    let trust =
+        TrustAnchors::read(source, texts)?.ok_or_else(|| TlsError::NoCertificate(source.trust_place()))?;
+    grpc_config(trust, host_check, &KeyEntry::read(source, texts, Usage::Client)?)
+}
+
+pub(crate) fn grpc_config(
+    trust: Arc<TrustAnchors>,
+    host_check: HostCheck,
+    entries: &[KeyEntry],
+) -> Result<Arc<ClientConfig>, TlsError> {
+    let mut config = config(Arc::new(ServerVerifier { trust, host_check }), entries)?;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))
+}
+
+fn config(verifier: Arc<dyn ServerCertVerifier>, entries: &[KeyEntry]) -> Result<ClientConfig, TlsError> {
+    let entries = entries.iter().map(|entry| Arc::clone(&entry.certified)).collect();
+    Ok(ClientConfig::builder_with_provider(provider(&[])?)
+        .with_protocol_versions(&versions(&TlsVersion::ALL))
+        .expect("ring has cipher suites for every version")
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_client_cert_resolver(Arc::new(ByIssuer(entries))))
+}
+
+/// Presents the first entry that comes from a CA that the server names, as Java does. If none does, it presents the first
+/// entry, so that the server can log why it is rejected.
+#[derive(Debug)]
+struct ByIssuer(Vec<Arc<CertifiedKey>>);
+
+impl ResolvesClientCert for ByIssuer {
+    fn resolve(&self, issuers: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let is_named = |entry: &&Arc<CertifiedKey>| {
+            let mut chain = entry.cert.iter().filter_map(|der| parse(der));
+            chain.any(|certificate| issuers.contains(&certificate.issuer().as_raw()))
+        };
+        self.0.iter().find(is_named).or_else(|| self.0.first()).cloned()
+    }
+
+    fn has_certs(&self) -> bool {
+        !self.0.is_empty()
+    }
 }

@@ -1,17 +1,12 @@
-//! Parsing and validation of keys and certificates.
+//! The errors of setting up TLS, and the choice of cipher suites and versions.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::RootCertStore;
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use security::tls::TlsVersion;
 
-use crate::source::{Source, Texts};
-use crate::validation::{check_version, invalid, is_issuer, parse};
-use crate::{Certificate, CertificateProblem};
+use crate::{CertificateProblem, StoreError};
 
 /// Why TLS cannot be set up, or a renewed certificate is rejected.
 #[derive(Debug, thiserror::Error)]
@@ -27,20 +22,29 @@ pub enum TlsError {
     },
     /// There is no private key where one should be.
     #[error(
-        "{0} has no private key: it must be a PEM text with `-----BEGIN PRIVATE KEY-----` beside the certificates"
+        "{0} has no private key: use a JKS or PKCS12 key store, or PEM with the key beside the certificates"
     )]
     NoKey(String),
-    /// The private key is encrypted.
-    #[error(
-        "the private key in {0} is encrypted: decrypt it with `openssl pkcs8 -in KEY.pem -out PLAIN.pem`, and \
-         protect the file by its permissions"
-    )]
-    EncryptedKey(String),
     /// There is no certificate where one should be.
-    #[error("{0} has no certificate: it must be a PEM text with `-----BEGIN CERTIFICATE-----`")]
+    #[error(
+        "{0} has no certificate: use a JKS or PKCS12 store with one, or PEM with `-----BEGIN CERTIFICATE-----`"
+    )]
     NoCertificate(String),
-    /// A PEM text that is damaged.
-    #[error("{place} is damaged ({why}): replace it with a complete PEM text")]
+    /// No trust store is configured, and the machine has none.
+    #[error(
+        "this machine has no trusted CA certificates: set ssl.truststore.location, or install ca-certificates"
+    )]
+    NoSystemCertificates,
+    /// A store cannot be opened.
+    #[error("{place} {problem}")]
+    Store {
+        /// The file, or the configuration key.
+        place: String,
+        /// What is wrong, and the remedy.
+        problem: StoreError,
+    },
+    /// A certificate in a store is damaged.
+    #[error("{place} is damaged ({why}): replace it with a complete store")]
     Damaged {
         /// The file, or the configuration key.
         place: String,
@@ -77,130 +81,12 @@ pub enum TlsError {
         #[source]
         source: rustls::Error,
     },
-    /// The CAs cannot be used.
-    #[error("{place}: {why}")]
-    Trust {
-        /// The file, or the configuration key.
-        place: String,
-        /// What is wrong with them.
-        why: String,
-    },
     /// The internal port has no trust store, so nodes could not authenticate each other.
     #[error(
-        "nodes know each other by certificates of the cluster's own CA: set ssl.truststore.location for the internal \
-         listener"
+        "nodes authenticate each other with certificates from the cluster's CA: set ssl.truststore.location for \
+         the internal listener"
     )]
     NoAuthority,
-}
-
-/// A private key with its certificates.
-pub(crate) struct Keys {
-    pub(crate) key: PrivateKeyDer<'static>,
-    pub(crate) chain: Vec<CertificateDer<'static>>,
-    /// What the first certificate says.
-    pub(crate) certificate: Certificate,
-}
-
-impl Keys {
-    pub(crate) fn read(source: &Source, texts: &Texts) -> Result<Option<Self>, TlsError> {
-        let Some(pem) = &texts.keys else {
-            return Ok(None);
-        };
-        let place = source.keys_place();
-        let mut all = certificates(pem, &place)?;
-        let Some(first) = all.first() else {
-            return Err(TlsError::NoCertificate(place));
-        };
-        let key = private_key(pem, place.clone())?;
-        let signer = provider(&[])?.key_provider.load_private_key(key.clone_key());
-        let signer = signer.map_err(|_| invalid(&place, first, CertificateProblem::UnsupportedKey))?;
-        let read = |der: &[u8]| {
-            Certificate::read(der).map_err(|error| TlsError::Damaged {
-                place: place.clone(),
-                why: error.to_string(),
-            })
-        };
-        read(first)?;
-        let public_key = signer.public_key();
-        let has_key = |der: &CertificateDer<'_>| {
-            let both = parse(der).zip(public_key.as_ref());
-            both.is_some_and(|(parsed, key)| parsed.public_key().raw == key.as_ref())
-        };
-        let Some(own) = all.iter().position(has_key) else {
-            return Err(invalid(&place, first, CertificateProblem::KeyMismatch));
-        };
-        // A converted Java key store may begin with its CA.
-        let chain = if own == 0 {
-            all
-        } else {
-            chain_of(all.remove(own), all)
-        };
-        check_version(&chain[0]).map_err(|problem| invalid(&place, &chain[0], problem))?;
-        Ok(Some(Self {
-            certificate: read(&chain[0])?,
-            key,
-            chain,
-        }))
-    }
-}
-
-/// `leaf`, followed by its issuers among `others` in the order that TLS requires.
-fn chain_of(
-    leaf: CertificateDer<'static>,
-    mut others: Vec<CertificateDer<'static>>,
-) -> Vec<CertificateDer<'static>> {
-    let mut chain = vec![leaf];
-    while let Some(at) = others
-        .iter()
-        .position(|other| is_issuer(other, &chain[chain.len() - 1]))
-    {
-        let issuer = others.remove(at);
-        others.retain(|other| *other != issuer);
-        chain.push(issuer);
-    }
-    chain
-}
-
-fn private_key(pem: &[u8], place: String) -> Result<PrivateKeyDer<'static>, TlsError> {
-    // OpenSSL's old format has an encrypted key under the same label as a plain one.
-    let has = |needle: &[u8]| pem.windows(needle.len()).any(|window| window == needle);
-    if has(b"BEGIN ENCRYPTED PRIVATE KEY") || has(b"Proc-Type: 4,ENCRYPTED") {
-        return Err(TlsError::EncryptedKey(place));
-    }
-    PrivateKeyDer::from_pem_slice(pem).map_err(|error| match error {
-        rustls::pki_types::pem::Error::NoItemsFound => TlsError::NoKey(place),
-        other => TlsError::Damaged {
-            place,
-            why: other.to_string(),
-        },
-    })
-}
-
-pub(crate) fn certificates(pem: &[u8], place: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    read.map_err(|error| TlsError::Damaged {
-        place: place.to_owned(),
-        why: error.to_string(),
-    })
-}
-
-/// The trusted CAs, if a trust store is configured.
-pub(crate) fn roots(source: &Source, texts: &Texts) -> Result<Option<Arc<RootCertStore>>, TlsError> {
-    let Some(pem) = &texts.trust else {
-        return Ok(None);
-    };
-    let place = source.trust_place();
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(pem, &place)? {
-        roots.add(certificate).map_err(|error| TlsError::Damaged {
-            place: place.clone(),
-            why: format!("certificate {}: {error}", roots.len() + 1),
-        })?;
-    }
-    if roots.is_empty() {
-        return Err(TlsError::NoCertificate(place));
-    }
-    Ok(Some(Arc::new(roots)))
 }
 
 /// The ring crypto provider, limited to the named cipher suites if any are given.
@@ -213,21 +99,31 @@ pub(crate) fn provider(suites: &[String]) -> Result<Arc<CryptoProvider>, TlsErro
     if suites.is_empty() {
         return Ok(Arc::new(provider));
     }
-    // Java writes those of TLS 1.3 without the version.
-    let java = |suite: &rustls::SupportedCipherSuite| {
-        let name = format!("{:?}", suite.suite());
-        name.replacen("TLS13_", "TLS_", 1)
-    };
     let known = provider.cipher_suites.clone();
     let chosen = suites.iter().map(|name| {
-        let found = known.iter().find(|suite| java(suite) == *name).copied();
+        let found = known.iter().find(|suite| java_name(suite) == *name).copied();
         found.ok_or_else(|| TlsError::CipherSuite {
             name: name.clone(),
-            known: known.iter().map(java).collect::<Vec<_>>().join(", "),
+            known: known.iter().map(java_name).collect::<Vec<_>>().join(", "),
         })
     });
     provider.cipher_suites = chosen.collect::<Result<_, _>>()?;
     Ok(Arc::new(provider))
+}
+
+/// The names of the supported cipher suites of one TLS version.
+pub fn cipher_suite_names(version: TlsVersion) -> Vec<String> {
+    let wanted = versions(&[version]);
+    let suites = ring::DEFAULT_CIPHER_SUITES.iter();
+    suites
+        .filter(|suite| wanted.contains(&suite.version()))
+        .map(java_name)
+        .collect()
+}
+
+/// Java writes the suites of TLS 1.3 without the version.
+fn java_name(suite: &rustls::SupportedCipherSuite) -> String {
+    format!("{:?}", suite.suite()).replacen("TLS13_", "TLS_", 1)
 }
 
 /// rustls' names of versions.

@@ -14,12 +14,11 @@ pub enum CertificateProblem {
     /// By this machine's clock.
     #[error("is not valid before {0}: wait until then, or correct this machine's clock")]
     NotValidYet(String),
-    /// rustls accepts only version 3.
+    /// Usually SHA-1, the default of old versions of OpenSSL and keytool.
     #[error(
-        "is an X.509 version 1 certificate: issue it again with a subjectAltName (`openssl x509 -req -extfile FILE`), which \
-         makes it version 3"
+        "is signed with an obsolete or unsupported algorithm: issue it and its intermediates again with SHA-256"
     )]
-    Version1,
+    UnsupportedSignature,
     /// The private key belongs to no certificate of the key store.
     #[error(
         "does not match the private key: store the certificate together with the key that it was issued for"
@@ -28,7 +27,7 @@ pub enum CertificateProblem {
     /// ring cannot sign with the key.
     #[error(
         "has a private key that is damaged or of an unsupported type: issue it for an RSA key of 2048 to 4096 bits, or a \
-         P-256, P-384 or Ed25519 key"
+         P-256, P-384 or Ed25519 key (`keytool -genkeypair` needs `-keyalg RSA` or `-keyalg EC`)"
     )]
     UnsupportedKey,
     /// It names no node, another one, or several.
@@ -104,6 +103,9 @@ impl CertificateProblem {
                 issuer: issuer.to_owned(),
                 trust_store,
             },
+            rustls::Error::InvalidCertificate(CertificateError::UnsupportedSignatureAlgorithmContext {
+                ..
+            }) => Self::UnsupportedSignature,
             other => Self::Invalid(other.to_string()),
         }
     }

@@ -2,22 +2,19 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::sync::Arc;
 
-use rustls::client::danger::HandshakeSignatureValid;
-use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls::Error;
+use rustls::pki_types::UnixTime;
 
 use crate::CertificateProblem;
-use crate::validation::{Usage, check_dates, check_usage, check_version, describe, issuer};
+use crate::validation::{Usage, check_dates, check_usage, describe, issuer};
 
 tokio::task_local! {
     /// The explanation for the handshake that is being polled. Putting it into rustls' error would change the alert.
     static EXPLANATION: RefCell<Option<String>>;
 }
 
-/// Runs a handshake, and replaces its error with the explanation if a [`Explaining`] verifier has one.
+/// Runs a handshake, and replaces its error with the explanation if the verifier called [`explain`].
 pub(crate) async fn explained<T>(handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let explain = |error: io::Error| match EXPLANATION.with(RefCell::take) {
         Some(explanation) => io::Error::new(error.kind(), explanation),
@@ -28,67 +25,12 @@ pub(crate) async fn explained<T>(handshake: impl Future<Output = io::Result<T>>)
         .await
 }
 
-/// Leaves every decision to `inner`.
-#[derive(Debug)]
-pub(crate) struct Explaining {
-    pub(crate) inner: Arc<dyn ClientCertVerifier>,
-    /// The file, or the configuration key.
-    pub(crate) trust_store: String,
-}
-
-impl ClientCertVerifier for Explaining {
-    fn verify_client_cert(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        self.inner
-            .verify_client_cert(leaf, intermediates, now)
-            .inspect_err(|error| {
-                let problem = check_version(leaf)
-                    .and_then(|()| check_dates(leaf, now.as_secs() as i64))
-                    .and_then(|()| check_usage(leaf, Usage::Client))
-                    .err()
-                    .unwrap_or_else(|| {
-                        CertificateProblem::of_chain(error, &issuer(leaf), self.trust_store.clone())
-                    });
-                let explanation = format!("the peer's certificate {} {problem}", describe(leaf));
-                let _ = EXPLANATION.try_with(|slot| slot.replace(Some(explanation)));
-            })
-    }
-
-    fn offer_client_auth(&self) -> bool {
-        self.inner.offer_client_auth()
-    }
-
-    fn client_auth_mandatory(&self) -> bool {
-        self.inner.client_auth_mandatory()
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.inner.root_hint_subjects()
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.inner.supported_verify_schemes()
-    }
+/// Records why `leaf` was rejected with `error`. `trust_store` is the file or the configuration key.
+pub(crate) fn explain(error: &Error, leaf: &[u8], now: UnixTime, trust_store: &str) {
+    let problem = check_dates(leaf, now.as_secs() as i64)
+        .and_then(|()| check_usage(leaf, Usage::Client))
+        .err()
+        .unwrap_or_else(|| CertificateProblem::of_chain(error, &issuer(leaf), trust_store.to_owned()));
+    let explanation = format!("the peer's certificate {} {problem}", describe(leaf));
+    let _ = EXPLANATION.try_with(|slot| slot.replace(Some(explanation)));
 }

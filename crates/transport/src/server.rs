@@ -1,10 +1,10 @@
 //! The server side of TLS. Changed files are reloaded without closing open connections.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 use std::{fmt, io};
 
-use rustls::server::WebPkiClientVerifier;
+use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
 use security::tls::{ClientAuth, TlsSettings};
 use security::{Principal, PrincipalMapping};
@@ -14,11 +14,13 @@ use tokio_rustls::server::TlsStream;
 
 use crate::certificate::Certificate;
 use crate::client;
-use crate::material::{Keys, TlsError, certificates, provider, roots, versions};
-use crate::rejected_client::{Explaining, explained};
+use crate::keys::KeyEntry;
+use crate::material::{TlsError, provider, versions};
+use crate::rejected_client::explained;
 use crate::renewable::{Renewable, Renewed};
 use crate::source::{Source, Texts};
-use crate::validation::{ExpectedNode, Stores};
+use crate::trust::{ClientVerifier, HostCheck, TrustAnchors};
+use crate::validation::{ExpectedNode, Stores, Usage, unix_seconds};
 
 /// The ALPN protocols offered to HTTP clients. Kafka clients do not use ALPN.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -50,16 +52,26 @@ impl fmt::Debug for ServerTls {
 impl ServerTls {
     /// Reads keys and certificates.
     pub fn new(settings: TlsSettings) -> Result<Self, TlsError> {
-        Self::for_node(settings, None)
+        Self::build(settings, None, false)
+    }
+
+    /// As [`Self::new`], for a listener whose stores also serve the node's outgoing connections.
+    pub(crate) fn with_client(settings: TlsSettings) -> Result<Self, TlsError> {
+        Self::build(settings, None, true)
     }
 
     pub(crate) fn for_node(settings: TlsSettings, node: Option<ExpectedNode>) -> Result<Self, TlsError> {
+        Self::build(settings, node, true)
+    }
+
+    fn build(settings: TlsSettings, node: Option<ExpectedNode>, has_client: bool) -> Result<Self, TlsError> {
         let source = Source {
             keys: Some(settings.keys.clone()),
             trust: settings.trust.clone(),
+            passwords: settings.passwords.clone(),
         };
         let material = Renewable::new(source, |source, texts| {
-            Current::new(&settings, node.as_ref(), source, texts)
+            Current::new(&settings, has_client, source, texts)
         })?;
         Ok(Self {
             mapping: PrincipalMapping::parse(&settings.principal_rules)?,
@@ -122,7 +134,7 @@ impl ServerTls {
     pub fn renew_at(&self, now: SystemTime) -> Renewed {
         let (node, allowed) = (self.node.as_ref(), self.settings.renewal);
         self.material.renew(|source, texts, old| {
-            let new = Current::new(&self.settings, node, source, texts)?;
+            let new = Current::new(&self.settings, old.client.is_some(), source, texts)?;
             new.stores
                 .validate_renewal(&old.stores, source, node, allowed, unix_seconds(now))?;
             Ok(new)
@@ -133,59 +145,53 @@ impl ServerTls {
 impl Current {
     fn new(
         settings: &TlsSettings,
-        node: Option<&ExpectedNode>,
+        has_client: bool,
         source: &Source,
         texts: &Texts,
     ) -> Result<Self, TlsError> {
-        let Keys {
-            key,
-            chain,
-            certificate,
-        } = Keys::read(source, texts)?.ok_or_else(|| TlsError::NoKey(source.keys_place()))?;
-        let refused = |error| TlsError::Refused {
-            place: source.keys_place(),
-            source: error,
-        };
-        let provider = provider(&settings.cipher_suites)?;
-        let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        let entries = KeyEntry::read(source, texts, Usage::Server)?;
+        let keys = entries
+            .first()
+            .ok_or_else(|| TlsError::NoKey(source.keys_place()))?;
+        let config = ServerConfig::builder_with_provider(provider(&settings.cipher_suites)?)
             .with_protocol_versions(&versions(&settings.versions))
-            .map_err(refused)?;
-        let roots = roots(source, texts)?;
-        let config = match (settings.client_auth, roots.clone()) {
-            (ClientAuth::None, _) => config.with_no_client_auth(),
-            (_, None) => return Err(TlsError::NoCertificate(source.trust_place())),
-            (asked, Some(roots)) => {
-                let mut verifier = WebPkiClientVerifier::builder_with_provider(roots, provider);
-                if asked == ClientAuth::Requested {
-                    verifier = verifier.allow_unauthenticated();
-                }
-                let verifier = verifier.build().map_err(|error| TlsError::Trust {
-                    place: source.trust_place(),
-                    why: error.to_string(),
-                })?;
-                config.with_client_cert_verifier(Arc::new(Explaining {
-                    inner: verifier,
-                    trust_store: source.trust_place(),
-                }))
+            .map_err(|error| TlsError::Refused {
+                place: source.keys_place(),
+                source: error,
+            })?;
+        let trust = TrustAnchors::read(source, texts)?;
+        let required_trust = || {
+            trust
+                .clone()
+                .ok_or_else(|| TlsError::NoCertificate(source.trust_place()))
+        };
+        let config = match settings.client_auth {
+            ClientAuth::None => config.with_no_client_auth(),
+            asked => {
+                let verifier = ClientVerifier::new(
+                    required_trust()?,
+                    asked == ClientAuth::Required,
+                    source.trust_place(),
+                );
+                config.with_client_cert_verifier(Arc::new(verifier))
             }
         };
-        let mut config = config.with_single_cert(chain.clone(), key).map_err(refused)?;
+        let mut config =
+            config.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&keys.certified))));
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
-        let trusted = certificates(texts.trust.as_deref().unwrap_or_default(), &source.trust_place())?;
+        let host_check = HostCheck {
+            enabled: settings.verify_host_name,
+            expects_node: keys.certificate.node().is_some(),
+        };
+        let client = has_client.then(|| client::grpc_config(required_trust()?, host_check, &entries[..1]));
         Ok(Self {
             config: Arc::new(config),
-            client: node.map(|_| client::config(source, texts)).transpose()?,
+            client: client.transpose()?,
             stores: Stores {
-                chain,
-                certificate,
-                trusted,
-                roots,
+                chain: keys.certified.cert.clone(),
+                certificate: keys.certificate.clone(),
+                trust,
             },
         })
     }
-}
-
-fn unix_seconds(time: SystemTime) -> i64 {
-    time.duration_since(UNIX_EPOCH)
-        .map_or(0, |since| since.as_secs() as i64)
 }

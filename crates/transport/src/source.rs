@@ -1,9 +1,9 @@
-//! PEM texts, from files or from the configuration, as they are now.
+//! The current bytes of a key store and a trust store, from files or from the configuration.
 
 use std::fmt;
 use std::path::Path;
 
-use security::tls::{KeyStore, TrustStore};
+use security::tls::{ClientTlsSettings, KeyStore, StorePasswords, TrustStore};
 
 use crate::TlsError;
 
@@ -12,9 +12,20 @@ use crate::TlsError;
 pub(crate) struct Source {
     pub(crate) keys: Option<KeyStore>,
     pub(crate) trust: Option<TrustStore>,
+    pub(crate) passwords: StorePasswords,
 }
 
-/// The PEM contents as last read. Unchanged contents need not be validated again.
+impl From<&ClientTlsSettings> for Source {
+    fn from(settings: &ClientTlsSettings) -> Self {
+        Self {
+            keys: settings.keys.clone(),
+            trust: Some(settings.trust.clone()),
+            passwords: settings.passwords.clone(),
+        }
+    }
+}
+
+/// The contents as last read. Unchanged contents need not be validated again.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Texts {
     /// Private key and certificates.
@@ -42,7 +53,7 @@ impl Source {
             }
         };
         let trust = match &self.trust {
-            None => None,
+            None | Some(TrustStore::System) => None,
             Some(TrustStore::File(path)) => Some(file(path)?),
             Some(TrustStore::Inline(text)) => Some(in_lines(text.expose()).into_bytes()),
         };
@@ -61,6 +72,7 @@ impl Source {
     pub(crate) fn trust_place(&self) -> String {
         match &self.trust {
             Some(TrustStore::File(path)) => path.display().to_string(),
+            Some(TrustStore::System) => "the system's trust store".to_owned(),
             _ => "ssl.truststore.certificates".to_owned(),
         }
     }

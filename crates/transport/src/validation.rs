@@ -1,18 +1,16 @@
 //! Checks of a key store: whether peers would accept it at a given time, and whether it may replace the current one.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use protocol::BrokerId;
-use rustls::RootCertStore;
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
 use security::tls::Renewal;
-use x509_parser::prelude::{FromDer, X509Certificate, X509Error, X509Version};
+use x509_parser::prelude::{FromDer, X509Certificate, X509Error};
 
-use crate::material::{TlsError, provider};
+use crate::material::TlsError;
 use crate::source::Source;
+use crate::trust::{TrustAnchors, host_name};
 use crate::{Certificate, CertificateProblem, NODE_URI, distinguished_name};
 
 /// The node that a key store has to identify.
@@ -28,8 +26,7 @@ pub(crate) struct Stores {
     pub(crate) chain: Vec<CertificateDer<'static>>,
     /// What the first one says.
     pub(crate) certificate: Certificate,
-    pub(crate) trusted: Vec<CertificateDer<'static>>,
-    pub(crate) roots: Option<Arc<RootCertStore>>,
+    pub(crate) trust: Option<Arc<TrustAnchors>>,
 }
 
 impl Stores {
@@ -87,8 +84,8 @@ impl Stores {
         allowed: Renewal,
         now: i64,
     ) -> Result<(), TlsError> {
-        if self.trusted != old.trusted {
-            check_any_current(&source.trust_place(), self.trusted.iter(), now)?;
+        if self.trusted() != old.trusted() {
+            check_any_current(&source.trust_place(), self.trusted().iter(), now)?;
         }
         if node.is_none() && self.chain == old.chain {
             // An expired certificate must not block a change of the clients' CAs.
@@ -138,7 +135,7 @@ impl Stores {
         let leaf = &self.chain[0];
         let had_issuer = old.chain[1..].iter().any(|other| is_issuer(other, &old.chain[0]));
         // Clients have the root themselves, so a key store may leave it out.
-        let known = self.trusted.iter().chain(&old.chain[1..]);
+        let known = self.trusted().iter().chain(&old.chain[1..]);
         let roots = known.filter(|other| is_issuer(other, other));
         if had_issuer
             && !self.chain[1..]
@@ -149,7 +146,7 @@ impl Stores {
             return Err(CertificateProblem::MissingIntermediate(issuer(leaf)));
         }
         let while_valid = now.min(old.certificate.not_after);
-        if old.roots.is_some() && old.verify_chain(source, while_valid).is_ok() {
+        if old.trust.is_some() && old.verify_chain(source, while_valid).is_ok() {
             self.verify_chain(source, now).map_err(|problem| match problem {
                 CertificateProblem::Untrusted { issuer, trust_store } => {
                     CertificateProblem::OtherAuthority { issuer, trust_store }
@@ -161,25 +158,22 @@ impl Stores {
     }
 
     fn verify_chain(&self, source: &Source, now: i64) -> Result<(), CertificateProblem> {
-        let (Some(roots), Ok(provider)) = (&self.roots, provider(&[])) else {
+        let Some(trust) = &self.trust else {
             return Ok(());
         };
         let (leaf, intermediates) = (&self.chain[0], &self.chain[1..]);
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now.max(0) as u64));
-        let algorithms = provider.signature_verification_algorithms.all;
-        ParsedCertificate::try_from(leaf)
-            .and_then(|leaf| {
-                verify_server_cert_signed_by_trust_anchor(&leaf, roots, intermediates, now, algorithms)
-            })
+        trust
+            .verify(leaf, intermediates, Usage::Server, now)
             .map_err(|error| CertificateProblem::of_chain(&error, &issuer(leaf), source.trust_place()))
     }
 
+    fn trusted(&self) -> &[CertificateDer<'static>] {
+        self.trust.as_ref().map_or(&[], |trust| &trust.certificates)
+    }
+
     fn is_for(&self, host: &str) -> bool {
-        let parsed = ParsedCertificate::try_from(&self.chain[0]).ok();
-        let name = ServerName::try_from(host).ok();
-        parsed
-            .zip(name)
-            .is_some_and(|(leaf, name)| verify_server_name(&leaf, &name).is_ok())
+        ServerName::try_from(host).is_ok_and(|name| host_name::verify(&self.chain[0], &name, true).is_ok())
     }
 }
 
@@ -226,20 +220,13 @@ pub(crate) fn is_issuer(candidate: &[u8], certificate: &[u8]) -> bool {
 
 /// Whether `candidate` is the issuer by name and by key. The name alone counts if the signature algorithm is not supported here,
 /// because clients may support it.
-fn has_signed(candidate: &[u8], certificate: &[u8]) -> bool {
+pub(crate) fn has_signed(candidate: &[u8], certificate: &[u8]) -> bool {
     let both = parse(candidate).zip(parse(certificate));
     is_issuer(candidate, certificate)
         && both.is_some_and(|(candidate, certificate)| {
             let verified = certificate.verify_signature(Some(candidate.public_key()));
             matches!(verified, Ok(()) | Err(X509Error::SignatureUnsupportedAlgorithm))
         })
-}
-
-pub(crate) fn check_version(der: &[u8]) -> Result<(), CertificateProblem> {
-    match parse(der) {
-        Some(parsed) if parsed.version() == X509Version::V1 => Err(CertificateProblem::Version1),
-        _ => Ok(()),
-    }
 }
 
 pub(crate) fn check_dates(der: &[u8], now: i64) -> Result<(), CertificateProblem> {
@@ -283,25 +270,7 @@ fn check_any_current<'a>(
     result
 }
 
-#[cfg(test)]
-mod tests {
-    use rustls::pki_types::pem::PemObject;
-
-    use super::*;
-
-    /// Made by `openssl x509 -req` without extensions.
-    const VERSION_1: &str = "-----BEGIN CERTIFICATE-----
-MIHWMIGJAhQpNHFD9+4cU/MwXPI1qlpbFTZzDzAFBgMrZXAwDjEMMAoGA1UEAwwD
-b2xkMB4XDTI2MTIyNjEzNDMyNFoXDTI2MTIyNzEzNDMyNFowDjEMMAoGA1UEAwwD
-b2xkMCowBQYDK2VwAyEARJ4DkdHVtQ04M8wZ1PDgza7ESTgzNKfuHqhsa68cLFQw
-BQYDK2VwA0EAvIFsAq9l5UXxyP+f3RmhM8Xx8op8bEYJ16h7amFIqJolAENNjryg
-8WzCH/VmTA/YD9P7fpvBb2JzHYmBflSFDQ==
------END CERTIFICATE-----";
-
-    #[test]
-    fn version_1_is_recognised() {
-        let der = CertificateDer::from_pem_slice(VERSION_1.as_bytes()).expect("PEM");
-        assert_eq!(check_version(&der), Err(CertificateProblem::Version1));
-        assert!(describe(&der).starts_with("\"CN=old\" (serial "));
-    }
+pub(crate) fn unix_seconds(time: SystemTime) -> i64 {
+    time.duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_secs() as i64)
 }

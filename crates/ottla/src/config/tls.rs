@@ -1,14 +1,22 @@
 //! A listener's TLS settings (`ssl.*`), as Kafka writes them.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, bail, ensure};
+use metadata::configs::list_items;
 use security::{
     PrincipalMapping, Secret,
-    tls::{ClientAuth, KeyStore, Renewal, TlsSettings, TlsVersion, TrustStore},
+    tls::{ClientAuth, KeyStore, Renewal, StorePasswords, TlsSettings, TlsVersion, TrustStore},
 };
 
-use super::reader::Reader;
+use transport::cipher_suite_names;
+
+use super::{Properties, reader::Reader};
+
+const PROTOCOLS: &str = "ssl.enabled.protocols";
+const CIPHER_SUITES: &str = "ssl.cipher.suites";
+/// The other protocol names that Java knows.
+const OBSOLETE_PROTOCOLS: [&str; 5] = ["SSLv2Hello", "SSLv2", "SSLv3", "TLSv1", "TLSv1.1"];
 
 /// Reads the TLS settings of `reader`'s listener. `own` reads only the keys set for that listener.
 pub(super) fn tls(reader: &Reader<'_>, client_auth: ClientAuth) -> anyhow::Result<TlsSettings> {
@@ -19,12 +27,19 @@ pub(super) fn tls(reader: &Reader<'_>, client_auth: ClientAuth) -> anyhow::Resul
         reader.called("ssl.client.auth"),
         reader.or_default("ssl.client.auth")?
     );
+    let versions = versions(reader)?;
     Ok(TlsSettings {
         keys: key_store(reader)?,
         trust,
         client_auth,
-        versions: versions(reader)?,
-        cipher_suites: reader.list("ssl.cipher.suites"),
+        passwords: StorePasswords {
+            key_store: reader.secret("ssl.keystore.password").cloned(),
+            key: reader.secret("ssl.key.password").cloned(),
+            trust_store: reader.secret("ssl.truststore.password").cloned(),
+        },
+        verify_host_name: !reader.is_blank("ssl.endpoint.identification.algorithm"),
+        cipher_suites: cipher_suites(reader, &versions)?,
+        versions,
         principal_rules: principal_rules(reader)?,
         renewal: Renewal {
             may_change_name: reader.flag("ssl.allow.dn.changes")?,
@@ -50,17 +65,59 @@ fn principal_rules(reader: &Reader<'_>) -> anyhow::Result<String> {
 }
 
 fn versions(reader: &Reader<'_>) -> anyhow::Result<Vec<TlsVersion>> {
-    let key = "ssl.enabled.protocols";
-    let named = reader.list_or_default(key)?.into_iter().map(|name| {
+    let (key, names) = (reader.called(PROTOCOLS), reader.list_or_default(PROTOCOLS)?);
+    let mut versions = Vec::new();
+    for name in names
+        .iter()
+        .filter(|name| !OBSOLETE_PROTOCOLS.contains(&name.as_str()))
+    {
         let known = TlsVersion::ALL.into_iter().find(|version| version.name() == name);
-        known.with_context(|| {
+        versions.push(
+            known.with_context(|| format!("{key}: {name} is not a TLS version; use TLSv1.2 or TLSv1.3"))?,
+        );
+    }
+    ensure!(
+        !versions.is_empty(),
+        "{key}={} has only obsolete versions: add TLSv1.2 or TLSv1.3",
+        names.join(",")
+    );
+    Ok(versions)
+}
+
+/// The configured suites that are supported. Empty only if none are configured.
+fn cipher_suites(reader: &Reader<'_>, versions: &[TlsVersion]) -> anyhow::Result<Vec<String>> {
+    let supported: Vec<String> = versions.iter().copied().flat_map(cipher_suite_names).collect();
+    let (usable, others): (Vec<_>, Vec<_>) = reader
+        .list(CIPHER_SUITES)
+        .into_iter()
+        .partition(|name| supported.contains(name));
+    ensure!(
+        others.is_empty() || !usable.is_empty(),
+        "{}={} has no supported suite for the enabled TLS versions: add one of {}",
+        reader.called(CIPHER_SUITES),
+        others.join(","),
+        supported.join(", ")
+    );
+    Ok(usable)
+}
+
+/// One warning for each list of protocols or cipher suites that has entries which are skipped.
+pub(super) fn warnings(properties: &Properties) -> Vec<String> {
+    let suites: Vec<String> = TlsVersion::ALL.into_iter().flat_map(cipher_suite_names).collect();
+    let warning = |(key, value): (&String, &String)| {
+        let mut skipped = list_items(value);
+        skipped.retain(|name| {
+            (key.ends_with(PROTOCOLS) && OBSOLETE_PROTOCOLS.contains(name))
+                || (key.ends_with(CIPHER_SUITES) && !suites.iter().any(|suite| suite == name))
+        });
+        (!skipped.is_empty()).then(|| {
             format!(
-                "{}: {name} is not served, only TLSv1.2 and TLSv1.3",
-                reader.called(key)
+                "{key}: skipping obsolete or unsupported entries: {}",
+                skipped.join(", ")
             )
         })
-    });
-    named.collect()
+    };
+    properties.values.iter().filter_map(warning).collect()
 }
 
 fn key_store(reader: &Reader<'_>) -> anyhow::Result<KeyStore> {
@@ -69,13 +126,7 @@ fn key_store(reader: &Reader<'_>) -> anyhow::Result<KeyStore> {
         reader.secret("ssl.keystore.certificate.chain"),
     );
     let location = reader.text("ssl.keystore.location").map(PathBuf::from);
-    check_store(reader, "keystore", location.as_deref())?;
-    ensure!(
-        reader.secret("ssl.key.password").is_none(),
-        "{}: encrypted keys cannot be read; decrypt the key with `openssl pkcs8 -in KEY.pem -out PLAIN.pem`, and \
-         protect the file by its permissions",
-        reader.called("ssl.key.password")
-    );
+    check_type(reader, "ssl.keystore.type")?;
     match (location, inline) {
         (Some(file), (None, None)) => Ok(KeyStore::File(file)),
         (None, (Some(key), Some(chain))) => Ok(KeyStore::Inline {
@@ -84,7 +135,7 @@ fn key_store(reader: &Reader<'_>) -> anyhow::Result<KeyStore> {
         }),
         (Some(_), _) => bail!("set either ssl.keystore.location or ssl.keystore.key, not both"),
         (None, _) => bail!(
-            "this needs a key and its certificate: set ssl.keystore.location to a PEM file with both, or \
+            "this needs a key and its certificate: set ssl.keystore.location to a JKS, PKCS12 or PEM file, or \
              ssl.keystore.key and ssl.keystore.certificate.chain"
         ),
     }
@@ -96,7 +147,7 @@ fn trust_store(reader: &Reader<'_>) -> anyhow::Result<Option<TrustStore>> {
     if location.is_none() && inline.is_none() {
         return Ok(None);
     }
-    check_store(reader, "truststore", location.as_deref())?;
+    check_type(reader, "ssl.truststore.type")?;
     match (location, inline) {
         (Some(_), Some(_)) => {
             bail!("set either ssl.truststore.location or ssl.truststore.certificates, not both")
@@ -106,28 +157,15 @@ fn trust_store(reader: &Reader<'_>) -> anyhow::Result<Option<TrustStore>> {
     }
 }
 
-/// Stores must be PEM, which has no password. Kafka's default is JKS, so the type must be set explicitly.
-fn check_store(reader: &Reader<'_>, store: &str, location: Option<&Path>) -> anyhow::Result<()> {
-    let (kind, password) = (format!("ssl.{store}.type"), format!("ssl.{store}.password"));
-    let given = reader.or_default(&kind)?;
-    if !given.trim().eq_ignore_ascii_case("PEM") {
-        let file = location.map_or_else(|| "STORE".to_owned(), |file| file.display().to_string());
-        let convert = match given.trim().to_ascii_uppercase().as_str() {
-            "JKS" => format!(
-                "`keytool -importkeystore -srckeystore {file} -destkeystore STORE.p12 -deststoretype PKCS12` and \
-                 `openssl pkcs12 -in STORE.p12 -nodes -out STORE.pem`"
-            ),
-            _ => format!("`openssl pkcs12 -in {file} -nodes -out STORE.pem`"),
-        };
-        bail!(
-            "{}={given}: only PEM stores can be read. Set it to PEM; {convert} convert another one",
-            reader.called(&kind)
-        );
-    }
+/// A store's format is detected from its content, so the type only has to be one that a file can have.
+fn check_type(reader: &Reader<'_>, key: &str) -> anyhow::Result<()> {
+    let given = reader.or_default(key)?;
     ensure!(
-        reader.secret(&password).is_none(),
-        "{}: a PEM file has no password; remove it, and protect the file by its permissions",
-        reader.called(&password)
+        ["JKS", "JCEKS", "PKCS12", "PEM"]
+            .iter()
+            .any(|known| known.eq_ignore_ascii_case(given.trim())),
+        "{}={given} is not supported: use a JKS, PKCS12 or PEM store",
+        reader.called(key)
     );
     Ok(())
 }
@@ -163,21 +201,71 @@ mod tests {
     }
 
     #[test]
+    fn obsolete_entries_are_skipped_with_a_warning() {
+        let secure = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
+        let suites = format!("TLS_RSA_WITH_AES_128_CBC_SHA,{secure}");
+        let settings = [
+            ("ssl.keystore.location", "/k.jks"),
+            (PROTOCOLS, "TLSv1.2,TLSv1.1,TLSv1"),
+            (CIPHER_SUITES, &suites),
+        ];
+        let tls = read(&settings).expect("valid");
+        assert_eq!(
+            (tls.versions, tls.cipher_suites),
+            (vec![TlsVersion::V1_2], vec![secure.to_owned()])
+        );
+        let warnings = warnings(&properties(&settings));
+        assert!(
+            matches!(&warnings[..], [suites, protocols] if suites.ends_with("_CBC_SHA") && protocols.ends_with(": TLSv1.1, TLSv1")),
+            "{warnings:?}"
+        );
+    }
+
+    #[test]
+    fn the_nearest_identification_algorithm_counts_even_if_it_is_empty() {
+        let (node, own) = (
+            "ssl.endpoint.identification.algorithm",
+            "listener.name.in.ssl.endpoint.identification.algorithm",
+        );
+        for (settings, expected) in [
+            (vec![], true),
+            (vec![(node, " ")], false),
+            (vec![(node, ""), (own, "HTTPS")], true),
+            (vec![(node, "https"), (own, "")], false),
+        ] {
+            let properties = properties(&[&settings[..], &[("ssl.keystore.location", "/k.jks")]].concat());
+            let tls = tls(&Reader::new(&properties).of_listener("IN"), ClientAuth::None).expect("valid");
+            assert_eq!(tls.verify_host_name, expected, "{settings:?}");
+        }
+    }
+
+    #[test]
     fn what_cannot_be_read_is_refused_with_what_to_do() {
         let pem = ("ssl.keystore.type", "PEM");
         let file = ("ssl.keystore.location", "/store.jks");
         for (settings, needle) in [
             (vec![pem], "ssl.keystore.location"),
-            (vec![file], "keytool -importkeystore -srckeystore /store.jks"),
             (
-                vec![file, ("ssl.keystore.type", "PKCS12")],
-                "openssl pkcs12 -in /store.jks",
+                vec![
+                    file,
+                    ("ssl.keystore.type", "PKCS11"),
+                    ("ssl.keystore.password", "MARKER"),
+                ],
+                "PKCS11",
+            ),
+            (vec![file, (PROTOCOLS, "TLSv1.2,TLS1.3")], "TLS1.3 is not"),
+            (
+                vec![file, (CIPHER_SUITES, "SSL_RSA_WITH_RC4_128_MD5")],
+                "add one of TLS_",
             ),
             (
-                vec![pem, file, ("ssl.keystore.password", "MARKER")],
-                "no password",
+                vec![
+                    file,
+                    (PROTOCOLS, "TLSv1.2"),
+                    (CIPHER_SUITES, "TLS_AES_128_GCM_SHA256"),
+                ],
+                "no supported suite",
             ),
-            (vec![pem, file, ("ssl.key.password", "MARKER")], "openssl pkcs8"),
             (
                 vec![pem, file, ("ssl.client.auth", "required")],
                 "ssl.truststore.location",

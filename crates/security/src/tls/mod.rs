@@ -3,5 +3,6 @@
 mod settings;
 
 pub use settings::{
-    ClientAuth, KeyStore, NodeTlsSettings, Renewal, TlsSettings, TlsStep, TlsVersion, TrustStore,
+    ClientAuth, ClientTlsSettings, KeyStore, NodeTlsSettings, Renewal, StorePasswords, TlsSettings, TlsStep,
+    TlsVersion, TrustStore,
 };

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use crate::Secret;
 
-/// Where a private key and the certificates that belong to it are. All of it is PEM.
+/// Where a private key and the certificates that belong to it are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyStore {
-    /// `ssl.keystore.location`: key and chain in one file.
+    /// `ssl.keystore.location`: a JKS, PKCS12 or PEM file.
     File(PathBuf),
     /// `ssl.keystore.key` and `ssl.keystore.certificate.chain`.
     Inline {
@@ -25,6 +25,32 @@ pub enum TrustStore {
     File(PathBuf),
     /// `ssl.truststore.certificates`.
     Inline(Secret),
+    /// The CAs that the operating system trusts, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+    System,
+}
+
+/// The passwords of a key store and a trust store. A store ignores those that it does not need.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StorePasswords {
+    /// `ssl.keystore.password`.
+    pub key_store: Option<Secret>,
+    /// `ssl.key.password`.
+    pub key: Option<Secret>,
+    /// `ssl.truststore.password`.
+    pub trust_store: Option<Secret>,
+}
+
+/// A client's TLS settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientTlsSettings {
+    /// The key and certificates to present on request.
+    pub keys: Option<KeyStore>,
+    /// The certificates that the server's must chain to.
+    pub trust: TrustStore,
+    /// The passwords of both stores.
+    pub passwords: StorePasswords,
+    /// False if `ssl.endpoint.identification.algorithm` is empty.
+    pub verify_host_name: bool,
 }
 
 /// Whether clients show a certificate (`ssl.client.auth`).
@@ -68,6 +94,10 @@ pub struct TlsSettings {
     pub keys: KeyStore,
     /// The CAs that client certificates must chain to.
     pub trust: Option<TrustStore>,
+    /// The passwords of both stores.
+    pub passwords: StorePasswords,
+    /// Whether connections to other nodes verify the host name. False if `ssl.endpoint.identification.algorithm` is empty.
+    pub verify_host_name: bool,
     /// Whether clients show a certificate.
     pub client_auth: ClientAuth,
     /// `ssl.enabled.protocols`.

@@ -1,0 +1,174 @@
+//! Verification of a peer's certificate against a trust store.
+//!
+//! webpki decides wherever it can. Java accepts three more cases, which existing Kafka deployments depend on:
+//!
+//! - a certificate that is itself in the trust store (pinned), usually a self-signed one;
+//! - an X.509 version 1 certificate, which `openssl x509 -req` issues without extensions ([`version1`]);
+//! - a host name in the common name ([`host_name`]).
+
+pub(crate) mod host_name;
+mod verifiers;
+mod version1;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{CertificateError, Error, RootCertStore};
+use security::Secret;
+use security::tls::TrustStore;
+use x509_parser::prelude::{X509Certificate, X509Version};
+
+use crate::StoreContents;
+use crate::material::{TlsError, provider};
+use crate::source::{Source, Texts};
+use crate::validation::{Usage, check_usage, is_issuer, parse};
+
+pub(crate) use verifiers::{AnyServer, ClientVerifier, HostCheck, ServerVerifier};
+
+/// The contents of a trust store.
+#[derive(Debug)]
+pub(crate) struct TrustAnchors {
+    /// In the order of the store.
+    pub(crate) certificates: Vec<CertificateDer<'static>>,
+    pinned: HashSet<Vec<u8>>,
+    /// The certificates that may issue others.
+    authorities: Vec<CertificateDer<'static>>,
+    roots: Arc<RootCertStore>,
+    /// `None` if there are no authorities.
+    client_verifier: Option<Arc<dyn ClientCertVerifier>>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl TrustAnchors {
+    /// `None` if no trust store is configured.
+    pub(crate) fn read(source: &Source, texts: &Texts) -> Result<Option<Arc<Self>>, TlsError> {
+        let place = source.trust_place();
+        let certificates = match &texts.trust {
+            _ if source.trust == Some(TrustStore::System) => {
+                let mut found = rustls_native_certs::load_native_certs().certs;
+                found.retain(|der| parse(der).is_some() && RootCertStore::empty().add(der.clone()).is_ok());
+                if found.is_empty() {
+                    return Err(TlsError::NoSystemCertificates);
+                }
+                found
+            }
+            None => return Ok(None),
+            Some(bytes) => {
+                let password = source.passwords.trust_store.as_ref().map(Secret::expose);
+                match StoreContents::of_trust_store(bytes, password) {
+                    Ok(contents) => contents.trusted,
+                    Err(problem) => return Err(TlsError::Store { place, problem }),
+                }
+            }
+        };
+        Self::new(certificates, place).map(|trust| Some(Arc::new(trust)))
+    }
+
+    fn new(certificates: Vec<CertificateDer<'static>>, place: String) -> Result<Self, TlsError> {
+        if certificates.is_empty() {
+            return Err(TlsError::NoCertificate(place));
+        }
+        let (mut roots, mut authorities) = (RootCertStore::empty(), Vec::new());
+        for (at, der) in certificates.iter().enumerate() {
+            let damaged = |why: &dyn std::fmt::Display| TlsError::Damaged {
+                place: place.clone(),
+                why: format!("certificate {}: {why}", at + 1),
+            };
+            let parsed = parse(der).ok_or_else(|| damaged(&"it is not X.509"))?;
+            // A version 1 certificate cannot say that it is a CA, so only a root counts as one.
+            if is_authority(&parsed) || (parsed.version() == X509Version::V1 && is_issuer(der, der)) {
+                roots.add(der.clone()).map_err(|error| damaged(&error))?;
+                authorities.push(der.clone());
+            }
+        }
+        let (roots, provider) = (Arc::new(roots), provider(&[])?);
+        Ok(Self {
+            pinned: certificates.iter().map(|der| der.to_vec()).collect(),
+            algorithms: provider.signature_verification_algorithms,
+            client_verifier: WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider)
+                .build()
+                .ok(),
+            certificates,
+            authorities,
+            roots,
+        })
+    }
+
+    /// Whether `leaf` is trusted for `usage` at `now`. Host names are checked separately.
+    pub(crate) fn verify(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        usage: Usage,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        match parse(leaf) {
+            Some(parsed) if self.pinned.contains(leaf.as_ref()) => {
+                check_validity(&parsed, now)?;
+                return check_usage(leaf, usage).map_err(|_| CertificateError::InvalidPurpose.into());
+            }
+            Some(parsed) if parsed.version() == X509Version::V1 => {
+                return Ok(version1::verify(self, leaf, intermediates, usage, now)?);
+            }
+            _ => {}
+        }
+        match (usage, &self.client_verifier) {
+            (_, None) => Err(CertificateError::UnknownIssuer.into()),
+            (Usage::Client, Some(verifier)) => {
+                verifier.verify_client_cert(leaf, intermediates, now).map(drop)
+            }
+            (Usage::Server, Some(_)) => {
+                let leaf = ParsedCertificate::try_from(leaf)?;
+                verify_server_cert_signed_by_trust_anchor(
+                    &leaf,
+                    &self.roots,
+                    intermediates,
+                    now,
+                    self.algorithms.all,
+                )
+            }
+        }
+    }
+
+    /// Whether a CA that may be on the path of `leaf` restricts names. webpki applies such restrictions only to
+    /// alternative names.
+    fn constrains_names(&self, leaf: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
+        let constrains = |der: &[u8]| parse(der).is_some_and(|parsed| has_name_constraints(&parsed));
+        let is_on_path = |authority: &[u8]| {
+            is_issuer(authority, leaf) || intermediates.iter().any(|other| is_issuer(authority, other))
+        };
+        intermediates.iter().any(|der| constrains(der))
+            || self
+                .authorities
+                .iter()
+                .any(|der| constrains(der) && is_on_path(der))
+    }
+}
+
+/// Whether the certificate's extensions allow it to issue certificates.
+fn is_authority(certificate: &X509Certificate<'_>) -> bool {
+    let may_sign = certificate.key_usage();
+    certificate.version() == X509Version::V3
+        && certificate.is_ca()
+        && may_sign.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+}
+
+fn has_name_constraints(certificate: &X509Certificate<'_>) -> bool {
+    !matches!(certificate.name_constraints(), Ok(None))
+}
+
+fn check_validity(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
+    let (validity, now) = (certificate.validity(), now.as_secs() as i64);
+    if now < validity.not_before.timestamp() {
+        Err(CertificateError::NotValidYet)
+    } else if now > validity.not_after.timestamp() {
+        Err(CertificateError::Expired)
+    } else {
+        Ok(())
+    }
+}

@@ -1,0 +1,253 @@
+//! Version 1 certificates, pinned certificates and host names.
+
+use std::sync::Arc;
+
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use security::tls::{NodeTlsSettings, TlsStep, TlsVersion};
+use tokio::io::AsyncWriteExt;
+use transport::{ClientTls, ServerTls};
+
+use crate::support::{CA, LOCALHOST, Pki, handshake};
+
+/// Whether a server that trusts `trust` accepts a client that sends exactly the certificates in `chain` and signs with `key`.
+/// TLS 1.2 and 1.3 must agree.
+async fn accepts(pki: &Pki, trust: &str, chain: &str, key: &str) -> bool {
+    pki.join("chain", chain);
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(&pki.read("chain"))
+        .map(Result::unwrap)
+        .collect();
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let key = PrivateKeyDer::from_pem_slice(&pki.read(key)).expect("a key");
+    let signer = provider
+        .key_provider
+        .load_private_key(key)
+        .expect("a supported key");
+    let mut roots = rustls::RootCertStore::empty();
+    roots
+        .add(CertificateDer::from_pem_slice(&pki.read("ca.crt")).expect("PEM"))
+        .expect("a CA");
+    let config = rustls::ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_root_certificates(roots)
+        .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, signer))));
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
+    let mut outcomes = Vec::new();
+    for version in TlsVersion::ALL {
+        let mut settings = pki.settings("server.pem", trust);
+        settings.versions = vec![version];
+        let server = ServerTls::new(settings).expect("valid stores");
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let (accepted, _client) = tokio::join!(
+            server.accept(far),
+            connector.connect("localhost".try_into().expect("a name"), near)
+        );
+        outcomes.push(accepted.is_ok());
+    }
+    assert_eq!(outcomes[0], outcomes[1]);
+    outcomes[0]
+}
+
+fn with_server() -> Pki {
+    let pki = Pki::new();
+    pki.issue("server", "ca", LOCALHOST);
+    pki
+}
+
+#[tokio::test]
+async fn version_1_works_for_the_ca_and_both_peers() {
+    let pki = Pki::new();
+    pki.issue_with("root", "root", "", "rsa:2048", 2);
+    pki.issue_with("localhost", "root", "", "rsa:2048", 2);
+    pki.issue("client", "root", "");
+    for version in TlsVersion::ALL {
+        let mut settings = pki.settings("localhost.pem", "root.crt");
+        settings.versions = vec![version];
+        let server = ServerTls::new(settings).unwrap();
+        let seen = handshake(&server, &pki.client("client.pem", "root.crt"), "localhost").await;
+        assert_eq!(seen.unwrap().0, "CN=client");
+        handshake(&server, &pki.client("client.pem", "ca.crt"), "localhost")
+            .await
+            .unwrap_err();
+    }
+}
+
+#[tokio::test]
+async fn a_version_1_certificate_needs_its_key_its_dates_and_a_real_signature() {
+    let pki = with_server();
+    pki.issue("good", "ca", "");
+    pki.issue("ca~namesake", "ca~namesake", CA);
+    pki.issue("forged", "ca~namesake", "");
+    pki.issue_expired("expired", "ca", "");
+    assert!(accepts(&pki, "ca.crt", "good.crt", "good.key").await);
+    assert!(!accepts(&pki, "ca.crt", "good.crt", "forged.key").await);
+    assert!(!accepts(&pki, "ca.crt", "forged.crt ca~namesake.crt", "forged.key").await);
+    assert!(!accepts(&pki, "ca.crt", "expired.crt", "expired.key").await);
+}
+
+#[tokio::test]
+async fn a_sha_1_signature_is_rejected_with_the_remedy() {
+    let pki = with_server();
+    pki.issue_with("root", "root", CA, "rsa:2048", 2);
+    pki.issue("weak", "root", "");
+    pki.run("openssl x509 -req -sha1 -in request -CA root.crt -CAkey root.key -out weak.crt");
+    pki.join("weak.pem", "weak.key weak.crt");
+    let (server, client) = (
+        pki.server("server.pem", "root.crt"),
+        pki.client("weak.pem", "ca.crt"),
+    );
+    let error = handshake(&server, &client, "localhost").await.unwrap_err();
+    assert!(error.to_string().contains("again with SHA-256"), "{error}");
+}
+
+#[tokio::test]
+async fn only_a_valid_ca_is_an_intermediate() {
+    let pki = with_server();
+    let ca_with = |extension: &str| format!("{CA} {extension}");
+    for (extensions, expected) in [
+        (CA.to_owned(), true),
+        (String::new(), false),
+        (LOCALHOST.to_owned(), false),
+        ("basicConstraints=CA:FALSE".to_owned(), false),
+        (ca_with("extendedKeyUsage=serverAuth"), false),
+        (ca_with("1.2.3.4=critical,ASN1:NULL"), false),
+    ] {
+        pki.issue("middle", "ca", &extensions);
+        for leaf in ["", LOCALHOST] {
+            pki.issue("leaf", "middle", leaf);
+            let accepted = accepts(&pki, "ca.crt", "leaf.crt middle.crt", "leaf.key").await;
+            assert_eq!(accepted, expected, "{extensions:?} above {leaf:?}");
+        }
+    }
+    for extension in [
+        "keyUsage=digitalSignature",
+        "nameConstraints=permitted;DNS:example.com",
+    ] {
+        pki.issue("middle", "ca", &ca_with(extension));
+        pki.issue("leaf", "middle", "");
+        assert!(
+            !accepts(&pki, "ca.crt", "leaf.crt middle.crt", "leaf.key").await,
+            "{extension}"
+        );
+        assert!(
+            !accepts(&pki, "middle.crt", "leaf.crt", "leaf.key").await,
+            "{extension}"
+        );
+    }
+    pki.issue_expired("middle", "ca", CA);
+    pki.issue("leaf", "middle", "");
+    assert!(!accepts(&pki, "ca.crt", "leaf.crt middle.crt", "leaf.key").await);
+    for (limit, expected) in [(0, false), (1, true)] {
+        pki.issue("upper", "ca", &format!("{CA},pathlen:{limit}"));
+        pki.issue("lower", "upper", CA);
+        pki.issue("leaf", "lower", "");
+        assert_eq!(
+            accepts(&pki, "ca.crt", "leaf.crt upper.crt lower.crt", "leaf.key").await,
+            expected
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_pinned_certificate_is_trusted_and_issues_others_only_as_a_ca() {
+    let pki = with_server();
+    for (issuer, extensions, may_issue) in [
+        ("pinned", CA, true),
+        ("pinned", LOCALHOST, false),
+        ("ca", "", false),
+    ] {
+        pki.issue("pinned", issuer, extensions);
+        pki.issue("child", "pinned", LOCALHOST);
+        pki.issue("pinned~namesake", "pinned~namesake", extensions);
+        assert!(accepts(&pki, "pinned.crt", "pinned.crt", "pinned.key").await);
+        assert!(!accepts(&pki, "pinned.crt", "pinned.crt", "child.key").await);
+        assert!(!accepts(&pki, "pinned.crt", "pinned~namesake.crt", "pinned~namesake.key").await);
+        assert_eq!(
+            accepts(&pki, "pinned.crt", "child.crt pinned.crt", "child.key").await,
+            may_issue
+        );
+    }
+    pki.issue_expired("pinned", "pinned", CA);
+    assert!(!accepts(&pki, "pinned.crt", "pinned.crt", "pinned.key").await);
+    pki.issue("localhost", "localhost", CA);
+    let both = ("localhost.pem", "localhost.crt");
+    handshake(
+        &pki.server(both.0, both.1),
+        &pki.client(both.0, both.1),
+        "localhost",
+    )
+    .await
+    .unwrap();
+}
+
+#[tokio::test]
+async fn host_names_are_checked_as_in_java() {
+    let pki = with_server();
+    pki.issue(
+        "limited",
+        "ca",
+        &format!("{CA} nameConstraints=permitted;DNS:example.com"),
+    );
+    let mut unchecked = pki.client_settings("server.pem", "ca.crt");
+    unchecked.verify_host_name = false;
+    let (client, unchecked) = (
+        pki.client("server.pem", "ca.crt"),
+        ClientTls::with_settings(&unchecked).unwrap(),
+    );
+    for (name, issuer, extensions, host, expected) in [
+        ("broker", "ca", "", "BROKER", true),
+        ("broker", "ca", "", "other", false),
+        ("broker", "ca", "subjectAltName=IP:10.0.0.1", "broker", true),
+        ("broker", "ca", LOCALHOST, "broker", false),
+        ("127.0.0.1", "ca", "", "127.0.0.1", false),
+        ("broker", "limited", "basicConstraints=CA:FALSE", "broker", false),
+    ] {
+        pki.issue(name, issuer, extensions);
+        pki.join("store", &format!("{name}.pem limited.crt"));
+        let server = pki.server("store", "ca.crt");
+        assert_eq!(
+            handshake(&server, &client, host).await.is_ok(),
+            expected,
+            "{name} {extensions} as {host}"
+        );
+        handshake(&server, &unchecked, host).await.unwrap();
+    }
+    pki.issue("stranger", "stranger", LOCALHOST);
+    handshake(&pki.server("stranger.pem", "ca.crt"), &unchecked, "localhost")
+        .await
+        .unwrap_err();
+}
+
+#[tokio::test]
+async fn a_client_certificate_cannot_pass_for_a_node_by_its_common_name() {
+    let pki = Pki::new();
+    pki.issue("node", "ca", "subjectAltName=URI:ottla://node/1");
+    pki.issue("localhost", "ca", "");
+    let mut tls = pki.settings("node.pem", "ca.crt");
+    tls.verify_host_name = false;
+    let settings = NodeTlsSettings {
+        tls,
+        step: TlsStep::Require,
+        node_id: 1,
+        hosts: Vec::new(),
+    };
+    let dialer = transport::NodeTls::new(&settings).unwrap().dialer();
+    for (keys, expected) in [("node.pem", true), ("localhost.pem", false)] {
+        let (server, listener) = (
+            pki.server(keys, "ca.crt"),
+            tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(),
+        );
+        let address = format!("localhost:{}", listener.local_addr().unwrap().port());
+        let accept = async {
+            let mut stream = server.accept(listener.accept().await?.0).await?;
+            // An empty HTTP/2 SETTINGS frame.
+            stream.write_all(b"\0\0\0\x04\0\0\0\0\0").await.map(|()| stream)
+        };
+        let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(600);
+        let (_stream, checked) = tokio::join!(accept, dialer.check(&address, deadline));
+        assert_eq!(checked.is_ok(), expected, "{keys}: {checked:?}");
+    }
+}
