@@ -2,7 +2,9 @@
 //! and panics when a promise about them is broken.
 
 pub mod group_record;
+pub mod key_store;
 pub mod login;
+pub mod node_login;
 pub mod record_batch;
 pub mod record_filter;
 pub mod request_frame;

@@ -56,8 +56,18 @@ fn group_records() {
 }
 
 #[test]
+fn key_stores() {
+    replay("key_store", targets::key_store::run);
+}
+
+#[test]
 fn logins() {
     replay("login", targets::login::run);
+}
+
+#[test]
+fn node_logins() {
+    replay("node_login", targets::node_login::run);
 }
 
 /// `OTTLA_WRITE_SEEDS=1` writes them.

@@ -9,7 +9,7 @@ use security::jaas::{JAAS_FILE_PROPERTY, JaasFile, system_properties};
 pub const JAAS_FILE_KEY: &str = "ottla.sasl.jaas.file";
 
 /// The variables that reach the JVM through Kafka's start scripts. A later one overrides an earlier one.
-pub const JVM_OPTION_VARIABLES: [&str; 7] = [
+const JVM_OPTION_VARIABLES: [&str; 7] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
     "KAFKA_HEAP_OPTS",
@@ -19,9 +19,11 @@ pub const JVM_OPTION_VARIABLES: [&str; 7] = [
     "EXTRA_ARGS",
 ];
 
-/// The JVM options in this process's environment.
-pub fn jvm_options() -> String {
-    JVM_OPTION_VARIABLES.map(|name| std::env::var(name).unwrap_or_default()).join(" ")
+/// The JVM options in an environment.
+pub fn jvm_options(variable: impl Fn(&str) -> Option<String>) -> String {
+    JVM_OPTION_VARIABLES
+        .map(|name| variable(name).unwrap_or_default())
+        .join(" ")
 }
 
 /// A JAAS file's path, and the system properties that its values may refer to.
@@ -37,7 +39,10 @@ impl JaasSource {
         let name = configured.or_else(|| properties.get(JAAS_FILE_PROPERTY).map(String::as_str))?;
         // For Java, a second equals sign means "only this file", and the name may be a URL.
         let name = name.trim().trim_start_matches('=');
-        let path = name.strip_prefix("file://").or_else(|| name.strip_prefix("file:")).unwrap_or(name);
+        let path = name
+            .strip_prefix("file://")
+            .or_else(|| name.strip_prefix("file:"))
+            .unwrap_or(name);
         let path = Some(PathBuf::from(path)).filter(|_| !path.is_empty())?;
         Some(Self { path, properties })
     }
@@ -60,6 +65,8 @@ impl fmt::Display for JaasSource {
 /// System properties can be passwords.
 impl fmt::Debug for JaasSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JaasSource").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("JaasSource")
+            .field("path", &self.path)
+            .finish_non_exhaustive()
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// A password, a key or a token. It appears in no `Debug` and has no `Display`.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {

@@ -32,7 +32,11 @@ pub(super) fn apply(properties: &mut Properties, jvm_options: &str) -> anyhow::R
         let section = file.server_section(&listener).unwrap_or_default();
         match module_for(section, &mechanism) {
             Some(module) => {
-                let key = format!("{}{}.sasl.jaas.config", listener_prefix(&listener), mechanism.to_ascii_lowercase());
+                let key = format!(
+                    "{}{}.sasl.jaas.config",
+                    listener_prefix(&listener),
+                    mechanism.to_ascii_lowercase()
+                );
                 found.push((key, module.to_config()));
             }
             // A misspelt section would otherwise show only as failed logins.
@@ -44,6 +48,7 @@ pub(super) fn apply(properties: &mut Properties, jvm_options: &str) -> anyhow::R
         }
     }
     for (key, value) in found {
+        properties.sources.insert(&key, "JAAS file");
         properties.values.insert(key.clone(), HIDDEN.to_owned());
         properties.secrets.insert(key, value);
     }
@@ -52,7 +57,11 @@ pub(super) fn apply(properties: &mut Properties, jvm_options: &str) -> anyhow::R
 
 /// The SASL listeners with each mechanism that they may use and that has no `sasl.jaas.config`.
 fn unset_logins(reader: &Reader<'_>) -> anyhow::Result<BTreeSet<(String, String)>> {
-    let protocols = ProtocolMap::parse(reader.text("listener.security.protocol.map").map_or("", String::as_str))?;
+    let protocols = ProtocolMap::parse(
+        reader
+            .text("listener.security.protocol.map")
+            .map_or("", String::as_str),
+    )?;
     let own = parse_list("listeners", &reader.or_default("listeners")?)?;
     // A broker logs in to the controllers' listener, which is not among its own.
     let controllers = reader.list("controller.listener.names");
@@ -64,11 +73,18 @@ fn unset_logins(reader: &Reader<'_>) -> anyhow::Result<BTreeSet<(String, String)
         }
         let listener = reader.of_listener(&name);
         let mut mechanisms = listener.list_or_default("sasl.enabled.mechanisms")?;
-        for key in ["sasl.mechanism.inter.broker.protocol", "sasl.mechanism.controller.protocol"] {
+        for key in [
+            "sasl.mechanism.inter.broker.protocol",
+            "sasl.mechanism.controller.protocol",
+        ] {
             mechanisms.extend(reader.list(key));
         }
         for mechanism in mechanisms {
-            if listener.only_of_mechanism(&mechanism).secret("sasl.jaas.config").is_none() {
+            if listener
+                .only_of_mechanism(&mechanism)
+                .secret("sasl.jaas.config")
+                .is_none()
+            {
                 unset.insert((name.clone(), mechanism.to_ascii_uppercase()));
             }
         }
@@ -86,7 +102,10 @@ mod tests {
     const LISTENERS: [(&str, &str); 4] = [
         ("listeners", "A://:1,B://:2,C://:3,OPEN://:4"),
         ("controller.listener.names", "CONTROLLER"),
-        ("listener.security.protocol.map", "A:SASL_SSL,B:SASL_SSL,C:SASL_SSL,CONTROLLER:SASL_SSL,OPEN:PLAINTEXT"),
+        (
+            "listener.security.protocol.map",
+            "A:SASL_SSL,B:SASL_SSL,C:SASL_SSL,CONTROLLER:SASL_SSL,OPEN:PLAINTEXT",
+        ),
         ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512"),
     ];
 
@@ -94,7 +113,10 @@ mod tests {
         let file = tempfile::NamedTempFile::new()?;
         std::fs::write(&file, text)?;
         let mut properties = properties(settings);
-        let options = format!("-Xmx1g -Djava.security.auth.login.config={}", file.path().display());
+        let options = format!(
+            "-Xmx1g -Djava.security.auth.login.config={}",
+            file.path().display()
+        );
         apply(&mut properties, &options).map(|()| properties)
     }
 
@@ -102,13 +124,23 @@ mod tests {
     fn a_key_beats_the_listener_section_which_beats_the_general_one() {
         let text = r#"KafkaServer { PlainLoginModule required user_all="MARKER"; ScramLoginModule required; };
             b.KafkaServer { PlainLoginModule required user_b="q\"\\"; };"#;
-        let explicit = ("listener.name.c.plain.sasl.jaas.config", "PlainLoginModule required user_c=c;");
+        let explicit = (
+            "listener.name.c.plain.sasl.jaas.config",
+            "PlainLoginModule required user_c=c;",
+        );
         let properties = with_file(text, &[&LISTENERS[..], &[explicit]].concat()).unwrap();
         let login = |prefix: &str| {
-            let text = properties.secrets.get(&format!("listener.name.{prefix}.sasl.jaas.config"))?;
+            let text = properties
+                .secrets
+                .get(&format!("listener.name.{prefix}.sasl.jaas.config"))?;
             Some(LoginModule::parse(text.expose()).unwrap())
         };
-        for (listener, user, password) in [("a", "all", "MARKER"), ("b", "b", "q\"\\"), ("c", "c", "c"), ("controller", "all", "MARKER")] {
+        for (listener, user, password) in [
+            ("a", "all", "MARKER"),
+            ("b", "b", "q\"\\"),
+            ("c", "c", "c"),
+            ("controller", "all", "MARKER"),
+        ] {
             let users = login(&format!("{listener}.plain")).unwrap().users();
             assert_eq!((users.len(), users[user].expose()), (1, password));
         }
@@ -120,7 +152,10 @@ mod tests {
     #[test]
     fn the_file_must_be_valid_only_if_it_is_needed() {
         with_file("broken", &[]).unwrap();
-        for (text, expected) in [("\nbroken", "line 2"), ("KafkaSrever { PlainLoginModule required; };", "no KafkaServer")] {
+        for (text, expected) in [
+            ("\nbroken", "line 2"),
+            ("KafkaSrever { PlainLoginModule required; };", "no KafkaServer"),
+        ] {
             let error = format!("{:#}", with_file(text, &LISTENERS).unwrap_err());
             assert!(error.contains(expected), "{error}");
         }

@@ -1,8 +1,14 @@
-//! A parser for the JAAS syntax of `sasl.jaas.config`.
+//! A parser for the JAAS syntax of `sasl.jaas.config` and of JAAS files.
+
+mod file;
+mod tokens;
 
 use std::collections::BTreeMap;
 
 use crate::Secret;
+use tokens::{Syntax, Token, Tokens};
+
+pub use file::{InvalidJaasFile, JAAS_FILE_PROPERTY, JaasFile, module_for, system_properties};
 
 /// One login module with its options.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,36 +37,46 @@ pub enum InvalidJaas {
     /// No `;`, or something behind it.
     #[error("it must be one login module that ends with a semicolon")]
     End,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-enum Token {
-    Word(String),
-    Quoted(String),
-    Equals,
-    Semicolon,
+    /// A `/*` without `*/`.
+    #[error("a comment does not end: add */")]
+    OpenComment,
+    /// A file has something other than a section, or a section is not closed.
+    #[error("expected a section: NAME {{ MODULE required NAME=\"VALUE\"; }};")]
+    Section,
+    /// A file has two sections of one name.
+    #[error("the section {0} appears twice: merge the two")]
+    DuplicateSection(String),
+    /// A value in a file has a `${…}` that cannot be expanded.
+    #[error("the option {0} refers to a system property that is not set: add -DNAME=VALUE to KAFKA_OPTS")]
+    UnknownProperty(String),
 }
 
 impl LoginModule {
     /// Reads `package.Class required name="value" …;`.
     pub fn parse(text: &str) -> Result<Self, InvalidJaas> {
-        let mut tokens = tokens(text)?.into_iter();
-        let Some(Token::Word(class) | Token::Quoted(class)) = tokens.next() else {
+        let mut tokens = Tokens::new(text, Syntax::Value);
+        let Some(Token::Text(class)) = tokens.read()? else {
             return Err(InvalidJaas::Empty);
         };
-        match tokens.next() {
-            Some(Token::Word(flag)) if is_flag(&flag) => {}
+        let module = Self::read(&class, &mut tokens)?;
+        tokens.read()?.map_or(Ok(module), |_| Err(InvalidJaas::End))
+    }
+
+    /// Reads the flag and the options that follow `class`, and the semicolon.
+    fn read(class: &str, tokens: &mut Tokens<'_>) -> Result<Self, InvalidJaas> {
+        match tokens.read()? {
+            Some(Token::Text(flag)) if is_flag(&flag) => {}
             _ => return Err(InvalidJaas::Flag),
         }
         let mut options = BTreeMap::new();
         loop {
-            let name = match tokens.next() {
-                Some(Token::Word(name) | Token::Quoted(name)) => name,
-                Some(Token::Semicolon) if tokens.next().is_none() => break,
+            let name = match tokens.read()? {
+                Some(Token::Text(name)) => name,
+                Some(Token::Semicolon) => break,
                 _ => return Err(InvalidJaas::End),
             };
-            match (tokens.next(), tokens.next()) {
-                (Some(Token::Equals), Some(Token::Word(value) | Token::Quoted(value))) => {
+            match (tokens.read()?, tokens.read()?) {
+                (Some(Token::Equals), Some(Token::Text(value))) => {
                     options.insert(name, Secret::new(value));
                 }
                 _ => return Err(InvalidJaas::NoValue(name)),
@@ -68,6 +84,16 @@ impl LoginModule {
         }
         let class = class.rsplit('.').next().unwrap_or_default().to_owned();
         Ok(Self { class, options })
+    }
+
+    /// The module as a value of `sasl.jaas.config`.
+    pub fn to_config(&self) -> Secret {
+        let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
+        let options = self.options.iter();
+        let options: Vec<_> = options
+            .map(|(name, value)| format!("{}={}", quoted(name), quoted(value.expose())))
+            .collect();
+        Secret::new(format!("{} required {};", quoted(&self.class), options.join(" ")))
     }
 
     /// An option's value.
@@ -90,45 +116,6 @@ fn is_flag(word: &str) -> bool {
     flags.iter().any(|flag| flag.eq_ignore_ascii_case(word))
 }
 
-fn tokens(text: &str) -> Result<Vec<Token>, InvalidJaas> {
-    let mut tokens = Vec::new();
-    let mut rest = text.chars().peekable();
-    while let Some(next) = rest.next() {
-        tokens.push(match next {
-            blank if blank.is_whitespace() => continue,
-            '=' => Token::Equals,
-            ';' => Token::Semicolon,
-            quote @ ('"' | '\'') => Token::Quoted(quoted(&mut rest, quote)?),
-            first => {
-                let mut word = String::from(first);
-                let goes_on = |next: &char| !next.is_whitespace() && !['=', ';', '"', '\''].contains(next);
-                while let Some(next) = rest.next_if(goes_on) {
-                    word.push(next);
-                }
-                Token::Word(word)
-            }
-        });
-    }
-    Ok(tokens)
-}
-
-/// Reads to the closing quote; a backslash takes the next character as it is, or as Java's escape.
-fn quoted(rest: &mut impl Iterator<Item = char>, quote: char) -> Result<String, InvalidJaas> {
-    let mut value = String::new();
-    loop {
-        match rest.next().ok_or(InvalidJaas::OpenQuote)? {
-            end if end == quote => return Ok(value),
-            '\\' => value.push(match rest.next().ok_or(InvalidJaas::OpenQuote)? {
-                'n' => '\n',
-                'r' => '\r',
-                't' => '\t',
-                other => other,
-            }),
-            other => value.push(other),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -149,6 +136,15 @@ mod tests {
             .collect();
         assert_eq!(users, [("alice", "a\"b"), ("bob", "plain")]);
         assert!(!format!("{module:?}").contains("plain"), "{module:?}");
+    }
+
+    #[test]
+    fn comments_are_skipped_but_not_inside_a_value() {
+        let module = LoginModule::parse("M required /* a=1 */ b=//x c=y/*z{; // done").expect("well formed");
+        assert_eq!(
+            module.to_config().expose(),
+            r#""M" required "b"="//x" "c"="y/*z{";"#
+        );
     }
 
     #[test]
