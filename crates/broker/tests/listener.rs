@@ -10,17 +10,19 @@ use protocol::BrokerId;
 use security::tls::{ClientAuth, KeyStore, Renewal, TlsSettings, TlsVersion, TrustStore};
 use server::http::{Readiness, recorder, router};
 use server::listener::{
-    ConnectionGate, Http2Windows, KafkaService, Peer, PeerPolicy, Services, SniffedStream, Tls, bind, serve,
+    ClientServices, ConnectionGate, KafkaService, NodeServices, Peer, PeerPolicy, Services, SniffedStream,
+    Tls, bind, serve,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, split};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
-use transport::{Authority, ClientTls, Dialer, Holder, ServerTls};
+use transport::{Authority, ClientTls, Dialer, Holder, NodeListener, ServerTls};
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -67,24 +69,28 @@ impl Port {
             ready: false,
             detail: String::from("not registered"),
         };
+        let web = router(
+            recorder().handle(),
+            Arc::new(readiness),
+            tonic::service::Routes::new(health),
+        );
+        let stop = CancellationToken::new();
         let services = Services {
             tls,
-            audience: if kafka {
-                PeerPolicy::Clients
-            } else {
-                PeerPolicy::Nodes
-            },
-            web: router(
-                recorder().handle(),
-                Arc::new(readiness),
-                tonic::service::Routes::new(health),
-            ),
-            windows: Http2Windows::CLIENTS,
-            kafka: kafka.then(|| Arc::new(Echo) as Arc<dyn KafkaService>),
+            clients: kafka.then(|| ClientServices {
+                web: web.clone(),
+                kafka: Arc::new(Echo),
+                gate: ConnectionGate::new(limits),
+                requires_certificate: false,
+                stop: stop.clone(),
+                connections: TaskTracker::new(),
+            }),
+            nodes: (!kafka).then(|| NodeServices {
+                web,
+                policy: PeerPolicy::new(NodeListener::default(), None),
+            }),
         };
-        let stop = CancellationToken::new();
-        let gate = ConnectionGate::new(limits);
-        let served = tokio::spawn(serve(listener, services, gate, stop.clone()));
+        let served = tokio::spawn(serve(listener, services, stop.clone()));
         Self {
             address,
             stop,

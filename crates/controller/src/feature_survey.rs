@@ -26,21 +26,21 @@ pub(crate) async fn ask_everybody(
     let brokers = image
         .brokers
         .values()
-        .map(|broker| (broker.id, &broker.internal_address));
+        .map(|broker| (broker.id, &broker.internal_address, identity.dialer.to_brokers()));
     let controllers = quorum
         .members
         .iter()
-        .map(|member| (member.node_id, &member.address));
-    let answers = controllers.chain(brokers).map(async |(node, address)| {
-        let asked = timeout(TIMEOUT, ask(identity, node, address)).await;
+        .map(|member| (member.node_id, &member.address, identity.dialer.to_controllers()));
+    let answers = controllers.chain(brokers).map(async |(node, address, dialer)| {
+        let asked = timeout(TIMEOUT, ask(identity, &dialer, node, address)).await;
         (node, asked.ok().flatten())
     });
     join_all(answers).await.into_iter().collect()
 }
 
-async fn ask(identity: &NodeIdentity, node: BrokerId, address: &str) -> Option<KnownLevels> {
+async fn ask(identity: &NodeIdentity, dialer: &Dialer, node: BrokerId, address: &str) -> Option<KnownLevels> {
     let endpoint = Dialer::endpoint(address).ok()?;
-    let channel = identity.dialer.connect(&endpoint).await.ok()?;
+    let channel = dialer.connect(&endpoint).await.ok()?;
     let request = ProbeRequest {
         hello: Some(identity.hello(Some(node))),
     };

@@ -14,7 +14,7 @@ use metadata::{ClusterImage, access, records};
 use prost::Message;
 use protocol::ClaimId;
 use protocol::grpc::v1::{MetadataEntry, MetadataRecord, metadata_record::Record};
-use security::scram::{ScramCredential, ScramMechanism};
+use security::scram::{ScramCredential, ScramCredentials, ScramMechanism};
 use tokio::sync::watch;
 
 /// The file's name within the directory of the metadata log.
@@ -66,7 +66,7 @@ impl FirstCredentials {
     }
 
     /// Loads the credentials from a directory. They are empty if there is no file.
-    pub(crate) fn load(dir: &Path) -> Result<Self, FirstCredentialsError> {
+    pub fn load(dir: &Path) -> Result<Self, FirstCredentialsError> {
         let path = dir.join(FILE_NAME);
         let bytes = match storage::read_if_present(&path) {
             Ok(Some(bytes)) => bytes,
@@ -88,6 +88,18 @@ impl FirstCredentials {
     /// The records to write together with the cluster id.
     pub(crate) fn records(&self) -> &[MetadataRecord] {
         &self.0
+    }
+
+    /// The credentials by user and mechanism. Other nodes log in with them before the cluster has metadata.
+    pub fn by_user(&self) -> ScramCredentials {
+        let credentials = self.0.iter().filter_map(|record| {
+            let Some(Record::ScramCredential(stored)) = &record.record else {
+                return None;
+            };
+            let key = (stored.user.clone(), access::mechanism(stored.mechanism).ok()?);
+            Some((key, access::credential_from_record(stored.credential.as_ref()?)))
+        });
+        credentials.collect()
     }
 
     fn users(&self) -> impl Iterator<Item = &str> {
@@ -118,9 +130,10 @@ impl FirstCredentials {
         if !unknown.is_empty() {
             tracing::warn!(
                 users = ?unknown,
-                "these users of `ottla format --add-scram` do not exist: the controller that founded the cluster was \
-                 formatted without them. While the cluster is empty, format all controllers again with them; or add them \
-                 with `ottla users set-password`, by a listener that asks for no login"
+                "these users from `ottla format --add-scram` were not created, because the controller that \
+                 bootstrapped the cluster was formatted without them. If the cluster is empty, format all \
+                 controllers again with them. Otherwise add them with `ottla users set-password` through a \
+                 listener without authentication"
             );
         }
         let path = dir.join(FILE_NAME);
@@ -130,7 +143,7 @@ impl FirstCredentials {
         });
         if let Ok(Err(error)) = removed.await {
             let path = path.display();
-            tracing::warn!(%path, %error, "the first credentials are in the metadata log; remove this file");
+            tracing::warn!(%path, %error, "the initial SCRAM credentials are in the metadata log; remove this file");
         }
     }
 }

@@ -51,7 +51,7 @@ async fn ask(
         return ProbeResult::Silent;
     };
     let endpoint = endpoint.connect_timeout(PROBE_TIMEOUT);
-    let channel = match identity.dialer.connect(&endpoint).await {
+    let channel = match identity.dialer.to_brokers().connect(&endpoint).await {
         Ok(channel) => channel,
         Err(error) if was_refused(&error) => return ProbeResult::Refused,
         Err(_) => return ProbeResult::Silent,
@@ -91,7 +91,7 @@ pub(crate) async fn introduce(
     };
     timeout(PROBE_TIMEOUT, asking)
         .await
-        .unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")))
+        .unwrap_or_else(|_| Err(Status::deadline_exceeded("the probe timed out")))
 }
 
 fn was_refused(error: &(dyn Error + 'static)) -> bool {

@@ -3,8 +3,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-#[path = "support/mod.rs"]
-mod support;
+#[path = "node_certificates/java_files.rs"]
+mod java_files;
+#[path = "node_certificates/shared_listener.rs"]
+mod shared_listener;
 
 use std::{
     fs,
@@ -19,12 +21,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use protocol::grpc::v1::{InternalHello, ProbeRequest, node_client::NodeClient};
-use security::tls::{KeyStore, TrustStore};
-use support::{
+use harness::{
     free_port, http_get,
     server_node::{ServerNode, broker_properties, controller_properties, loopback, ottla},
 };
+use protocol::grpc::v1::{InternalHello, ProbeRequest, node_client::NodeClient};
+use security::tls::{KeyStore, TrustStore};
 use tonic::Code;
 use transport::{ClientTls, Dialer};
 
@@ -360,7 +362,7 @@ fn certificates_and_their_authority_are_replaced_under_load() {
     certify(&certificates);
     let mut cluster = Cluster::start(tls_settings(&certificates), dir);
     let load = Load::begin(cluster.bootstrap());
-    let renewed = "new connections have the renewed certificate";
+    let renewed = "new connections use the renewed certificate";
 
     // New certificates of the same authority.
     for id in NODES {

@@ -8,6 +8,7 @@
 
 pub mod acl;
 pub mod jaas;
+pub mod node;
 mod principal;
 pub mod quota;
 pub mod sasl;

@@ -31,7 +31,7 @@ impl fmt::Display for LogPermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.swallowed {
             0 => Ok(()),
-            more => write!(f, " (and {more} more since the last such line)"),
+            more => write!(f, " ({more} similar messages suppressed)"),
         }
     }
 }

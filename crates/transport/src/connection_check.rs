@@ -1,4 +1,4 @@
-//! Connects to a port step by step (DNS, TCP, TLS, HTTP/2), to tell which step fails.
+//! Connects to a port step by step (DNS, TCP, TLS, login, HTTP/2), to tell which step fails.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
 
+use crate::dialer::Login;
 use crate::material::{provider, versions};
 use crate::{Certificate, ClientTls, ConnectFailure, Dialer};
 
@@ -38,9 +39,10 @@ impl Dialer {
             // All at once: an address that drops packets must not use up the time of one that works.
             let attempts = resolved.into_iter().map(|to| Box::pin(TcpStream::connect(to)));
             let (stream, _) = select_ok(attempts).await?;
-            match &self.0 {
-                Some(tls) => with_tls(tls, host.trim_matches(['[', ']']), stream).await,
-                None => without_tls(stream).await.map(|()| None),
+            let login = self.route.login.as_deref();
+            match &self.route.tls {
+                Some(tls) => with_tls(tls, login, host.trim_matches(['[', ']']), stream).await,
+                None => without_tls(login, stream).await.map(|()| None),
             }
         };
         timeout_at(deadline, steps)
@@ -51,6 +53,7 @@ impl Dialer {
 
 async fn with_tls(
     tls: &ClientTls,
+    login: Option<&Login>,
     host: &str,
     stream: TcpStream,
 ) -> Result<Option<Certificate>, ConnectFailure> {
@@ -62,16 +65,27 @@ async fn with_tls(
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let certificate = chain.first().and_then(|der| Certificate::read(der).ok());
     // With TLS 1.3, only the first read shows whether the server accepted the client's certificate.
-    exchange_prefaces(stream).await?;
+    log_in_and_greet(login, stream).await?;
     Ok(certificate)
 }
 
-async fn without_tls(stream: TcpStream) -> Result<(), ConnectFailure> {
+async fn without_tls(login: Option<&Login>, stream: TcpStream) -> Result<(), ConnectFailure> {
     let peer = stream.peer_addr()?;
-    match exchange_prefaces(stream).await {
+    match log_in_and_greet(login, stream).await {
+        Err(failure @ ConnectFailure::Other(_)) if login.is_some() => Err(failure),
         Err(_) if speaks_tls(peer).await => Err(ConnectFailure::RequiresTls),
         result => result,
     }
+}
+
+async fn log_in_and_greet(
+    login: Option<&Login>,
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+) -> Result<(), ConnectFailure> {
+    if let Some(login) = login {
+        login.run(&mut stream).await?;
+    }
+    exchange_prefaces(stream).await
 }
 
 async fn exchange_prefaces(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<(), ConnectFailure> {

@@ -1,34 +1,108 @@
-//! Connections to other nodes: plain ones, or with TLS where the node has it.
+//! Connections to other nodes, with the TLS and the SASL login that their listener requires.
 
 use std::io;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
-use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::Uri;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use security::node::NodeLogin;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::client::TlsStream;
+use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint, Error};
-use tower::{Service, service_fn};
+use tower::service_fn;
 
-use crate::ClientTls;
 use crate::last_read::{LastRead, Monitored};
+use crate::{ClientTls, node_login};
+
+/// How long a login may take, including the delay after a failure.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The minimum interval between warnings about failed logins.
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Opens gRPC connections. Clones share the same certificates.
+///
+/// The inter-broker and controller listeners may have different protocols. A node's dialer therefore selects one with
+/// [`Dialer::to_brokers`] or [`Dialer::to_controllers`].
 #[derive(Clone, Debug, Default)]
-pub struct Dialer(pub(crate) Option<Arc<ClientTls>>);
+pub struct Dialer {
+    pub(crate) route: Route,
+    /// The routes to brokers and to controllers.
+    by_role: Option<Arc<(Route, Route)>>,
+}
+
+/// How connections to one kind of listener are secured.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Route {
+    pub(crate) tls: Option<Arc<ClientTls>>,
+    pub(crate) login: Option<Arc<Login>>,
+}
+
+/// The SASL login of a route.
+#[derive(Debug)]
+pub(crate) struct Login {
+    credentials: NodeLogin,
+    /// Whether a listener without SASL is acceptable too.
+    is_optional: bool,
+    last_warning: Mutex<Option<Instant>>,
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 impl Dialer {
     /// Connects without TLS.
     pub const fn plain() -> Self {
-        Self(None)
+        Self::with_tls(None)
     }
 
     /// Connects with TLS.
     pub const fn tls(tls: Arc<ClientTls>) -> Self {
-        Self(Some(tls))
+        Self::with_tls(Some(tls))
+    }
+
+    const fn with_tls(tls: Option<Arc<ClientTls>>) -> Self {
+        Self {
+            route: Route { tls, login: None },
+            by_role: None,
+        }
+    }
+
+    /// Logs in on each connection.
+    #[must_use]
+    pub fn with_login(mut self, login: NodeLogin) -> Self {
+        self.route.login = Some(Login::new(login, false));
+        self
+    }
+
+    pub(crate) fn of_node(brokers: Route, controllers: Route) -> Self {
+        Self {
+            route: brokers.clone(),
+            by_role: Some(Arc::new((brokers, controllers))),
+        }
+    }
+
+    /// The dialer for brokers' inter-broker listeners.
+    #[must_use]
+    pub fn to_brokers(&self) -> Self {
+        self.select(|(brokers, _)| brokers)
+    }
+
+    /// The dialer for controller listeners.
+    #[must_use]
+    pub fn to_controllers(&self) -> Self {
+        self.select(|(_, controllers)| controllers)
+    }
+
+    fn select(&self, role: fn(&(Route, Route)) -> &Route) -> Self {
+        Self {
+            route: self.by_role.as_deref().map_or(&self.route, role).clone(),
+            by_role: self.by_role.clone(),
+        }
     }
 
     /// The endpoint settings for `address`, which is `host:port`.
@@ -39,67 +113,107 @@ impl Dialer {
 
     /// Connects on the first call, and reconnects after a connection breaks.
     pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
-        match &self.0 {
-            None => endpoint.connect_lazy(),
-            Some(tls) => endpoint.connect_with_connector_lazy(Connector(Arc::clone(tls))),
+        if self.route.is_plain() {
+            return endpoint.connect_lazy();
         }
+        let route = self.route.clone();
+        endpoint.connect_with_connector_lazy(service_fn(move |to| route.open(to, None)))
     }
 
     /// As [`Dialer::connect_lazy`], and records in `last_read` when bytes arrive.
     pub fn connect_lazy_monitored(&self, endpoint: &Endpoint, last_read: LastRead) -> Channel {
-        match self.0.clone() {
-            None => endpoint.connect_with_connector_lazy(service_fn(move |to: Uri| {
-                let last_read = last_read.clone();
-                async move {
-                    let (_, stream) = connect_tcp(&to).await?;
-                    io::Result::Ok(TokioIo::new(Monitored { stream, last_read }))
-                }
-            })),
-            Some(tls) => endpoint.connect_with_connector_lazy(service_fn(move |to: Uri| {
-                let (tls, last_read) = (Arc::clone(&tls), last_read.clone());
-                async move {
-                    let (host, stream) = connect_tcp(&to).await?;
-                    let stream = tls.connect(host, stream).await?;
-                    io::Result::Ok(TokioIo::new(Monitored { stream, last_read }))
-                }
-            })),
-        }
+        let route = self.route.clone();
+        endpoint.connect_with_connector_lazy(service_fn(move |to| route.open(to, Some(last_read.clone()))))
+    }
+
+    /// Opens a byte stream to `address` (`host:port`), for requests in the Kafka protocol.
+    pub async fn open_stream(
+        &self,
+        address: &str,
+    ) -> io::Result<impl AsyncRead + AsyncWrite + Unpin + use<>> {
+        let to = format!("http://{address}").parse().map_err(io::Error::other)?;
+        Ok(self.route.open(to, None).await?.into_inner())
     }
 
     /// Connects now.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
-        match &self.0 {
-            None => endpoint.connect().await,
-            Some(tls) => endpoint.connect_with_connector(Connector(Arc::clone(tls))).await,
+        if self.route.is_plain() {
+            return endpoint.connect().await;
         }
+        let route = self.route.clone();
+        let connector = service_fn(move |to| route.open(to, None));
+        endpoint.connect_with_connector(connector).await
     }
 }
 
-#[derive(Clone)]
-struct Connector(Arc<ClientTls>);
-
-impl Service<Uri> for Connector {
-    type Response = TokioIo<TlsStream<TcpStream>>;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Self::Response>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
+impl Route {
+    fn is_plain(&self) -> bool {
+        self.tls.is_none() && self.login.is_none()
     }
 
-    fn call(&mut self, to: Uri) -> Self::Future {
-        let tls = Arc::clone(&self.0);
-        async move {
+    fn open(
+        &self,
+        to: Uri,
+        last_read: Option<LastRead>,
+    ) -> BoxFuture<'static, io::Result<TokioIo<Box<dyn Stream>>>> {
+        let route = self.clone();
+        Box::pin(async move {
             let (host, stream) = connect_tcp(&to).await?;
-            Ok(TokioIo::new(tls.connect(host, stream).await?))
+            let mut stream = match &route.tls {
+                Some(tls) => boxed(tls.connect(host, stream).await?, last_read),
+                None => boxed(stream, last_read),
+            };
+            if let Some(login) = &route.login {
+                let result = login.run(&mut stream).await;
+                result.inspect_err(|error| login.warn(&to, error))?;
+            }
+            Ok(TokioIo::new(stream))
+        })
+    }
+}
+
+fn boxed(stream: impl Stream + 'static, last_read: Option<LastRead>) -> Box<dyn Stream> {
+    match last_read {
+        Some(last_read) => Box::new(Monitored { stream, last_read }),
+        None => Box::new(stream),
+    }
+}
+
+impl Login {
+    pub(crate) fn new(credentials: NodeLogin, is_optional: bool) -> Arc<Self> {
+        Arc::new(Self {
+            credentials,
+            is_optional,
+            last_warning: Mutex::new(None),
+        })
+    }
+
+    pub(crate) async fn run(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
+        let login = node_login::log_in(stream, &self.credentials, self.is_optional);
+        timeout(LOGIN_TIMEOUT, login).await?
+    }
+
+    /// Callers retry, and see only tonic's "transport error", so the reason is logged here.
+    fn warn(&self, to: &Uri, error: &io::Error) {
+        let mut last = self.last_warning.lock();
+        if error.kind() == io::ErrorKind::PermissionDenied
+            && last.is_none_or(|at| at.elapsed() >= WARN_INTERVAL)
+        {
+            *last = Some(Instant::now());
+            let address = to.authority().map(http::uri::Authority::as_str);
+            tracing::warn!(address, user = self.credentials.user, %error, "cannot log in to another node");
         }
-        .boxed()
     }
 }
 
 /// Returns the host too, as TLS needs it.
 async fn connect_tcp(to: &Uri) -> io::Result<(&str, TcpStream)> {
-    let no_address = || io::Error::new(io::ErrorKind::InvalidInput, format!("{to} is no address"));
+    let no_address = || {
+        io::Error::new(
+            io::ErrorKind::InvalidInput,
+            format!("{to} is not a valid address"),
+        )
+    };
     let host = to.host().ok_or_else(no_address)?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let port = to.port_u16().ok_or_else(no_address)?;

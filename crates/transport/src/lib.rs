@@ -1,10 +1,10 @@
 //! TLS and connections between nodes.
 //!
-//! **Owns** TLS: certificates and keys from files or inline PEM, their renewal while a node runs ([`ServerTls`],
-//! [`ClientTls`]), the identity in a certificate ([`Certificate`]), connections between nodes ([`NodeTls`], [`Dialer`],
+//! **Owns** TLS: certificates and keys from JKS, PKCS12 and PEM stores, their renewal while a node runs ([`ServerTls`],
+//! [`ClientTls`]), the identity in a certificate ([`Certificate`]), connections between nodes ([`NodeSecurity`], [`Dialer`],
 //! [`Membership`]), and the diagnosis of failed connections ([`ConnectFailure`]).
 //!
-//! **Never** authorizes a peer; it only authenticates it. All cryptography comes from rustls with ring.
+//! **Never** authorizes a peer; it only authenticates it. Connections use only rustls with ring; RustCrypto decrypts stores.
 
 mod authority;
 mod caller;
@@ -15,28 +15,37 @@ mod connection_check;
 mod dialer;
 mod distinguished_name;
 mod host_port;
+mod keys;
 mod last_read;
 mod material;
 mod node;
+pub mod node_login;
+mod node_security;
 mod own_process;
+mod pem_export;
 mod problem;
 mod rejected_client;
 mod renewable;
 mod server;
 mod source;
+mod store;
+mod trust;
 mod validation;
 
 pub use authority::{Authority, AuthorityError, Holder, Issued};
 pub use caller::{Membership, NodeIdMismatch, check_caller};
 pub use certificate::{Certificate, NODE_URI, UnreadableCertificate};
-pub use client::ClientTls;
+pub use client::{ClientTls, HealthCheckTls};
 pub use connect_failure::{ConnectFailure, TlsFailure};
 pub use dialer::Dialer;
 pub use host_port::HostPort;
 pub use last_read::LastRead;
-pub use material::TlsError;
+pub use material::{TlsError, cipher_suite_names};
 pub use node::NodeTls;
+pub use node_security::{NodeAuthentication, NodeListener, NodeSecurity, NodeSecurityError};
 pub use own_process::own_process;
+pub use pem_export::{key_store_as_pem, trust_store_as_pem};
 pub use problem::CertificateProblem;
 pub use renewable::Renewed;
 pub use server::ServerTls;
+pub use store::{StoreContents, StoreError};

@@ -1,4 +1,4 @@
-//! Server and client TLS for connections between nodes.
+//! Server and client TLS for connections between nodes that have node certificates.
 
 use std::sync::Arc;
 
@@ -7,9 +7,6 @@ use security::tls::{ClientAuth, NodeTlsSettings, TlsStep};
 
 use crate::validation::ExpectedNode;
 use crate::{ClientTls, Dialer, ServerTls, TlsError};
-
-/// The `ssl.principal.mapping.rules` value that matches every name.
-const WHOLE_NAME: &str = "DEFAULT";
 
 /// A node's TLS configuration for incoming and outgoing internal connections.
 #[derive(Clone, Debug, Default)]
@@ -34,8 +31,6 @@ impl NodeTls {
         let mut tls = settings.tls.clone();
         // Health checks need no certificate. Other calls are authorized per request.
         tls.client_auth = ClientAuth::Requested;
-        // Mapping rules apply only to clients. A node is identified by the URI in its certificate.
-        WHOLE_NAME.clone_into(&mut tls.principal_rules);
         if tls.trust.is_none() {
             return Err(TlsError::NoAuthority);
         }

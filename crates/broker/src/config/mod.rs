@@ -16,8 +16,8 @@ use metadata::configs::NodeDefaults;
 use protocol::{BrokerId, ClusterId};
 use security::acl::Authorizer;
 use security::sasl::SaslSettings;
-use security::tls::TlsSettings;
-use transport::NodeTls;
+use security::tls::{ClientAuth, TlsSettings};
+use transport::NodeSecurity;
 
 use coordinator::group::{AssignorKind, MigrationPolicy};
 
@@ -39,6 +39,51 @@ pub struct ListenerConfig {
     pub tls: Option<TlsSettings>,
     /// The SASL settings, for SASL_PLAINTEXT and SASL_SSL.
     pub sasl: Option<SaslSettings>,
+}
+
+/// An inter-broker listener that also serves clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SharedListener {
+    /// Applies if the listener has a node certificate, which is known only once its key store has been read.
+    pub with_node_certificates: CertifiedClients,
+}
+
+/// The clients that an inter-broker listener with a node certificate admits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CertifiedClients {
+    /// Those that `ssl.client.auth` admits.
+    AsConfigured,
+    /// Those with a certificate from the cluster's CA.
+    CertificateRequired,
+    /// None. The listener is not advertised.
+    Rejected,
+}
+
+impl BrokerConfig {
+    /// Sets the loaded node security, and restricts the clients of a listener with a node certificate.
+    #[must_use]
+    pub fn with_node_security(mut self, node_security: NodeSecurity) -> Self {
+        let certified = self
+            .shared_listener
+            .filter(|_| node_security.brokers.has_node_certificate());
+        match certified.map(|shared| shared.with_node_certificates) {
+            None | Some(CertifiedClients::AsConfigured) => {}
+            Some(CertifiedClients::CertificateRequired) => {
+                if let Some(tls) = self.listeners.last_mut().and_then(|shared| shared.tls.as_mut()) {
+                    tls.client_auth = ClientAuth::Required;
+                }
+            }
+            Some(CertifiedClients::Rejected) => {
+                self.shared_listener = None;
+                self.listeners.pop();
+                self.advertised.pop();
+            }
+        }
+        Self {
+            node_security,
+            ..self
+        }
+    }
 }
 
 /// One entry of `controller.quorum.voters`.
@@ -210,8 +255,10 @@ pub struct BrokerConfig {
     pub listeners_without_host: Vec<String>,
     /// The internal port's bind address.
     pub internal_listen: HostPort,
-    /// The certificates with which the cluster's nodes authenticate each other.
-    pub node_tls: NodeTls,
+    /// Set if the internal port also serves clients. It is then the last entry of `listeners` and of `advertised`.
+    pub shared_listener: Option<SharedListener>,
+    /// How the cluster's nodes authenticate each other.
+    pub node_security: NodeSecurity,
     /// The internal port's advertised address. Port 0 means the bound port.
     pub internal_advertised: HostPort,
     /// `controller.quorum.voters`.

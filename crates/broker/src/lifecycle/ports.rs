@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use metadata::Endpoint;
 use protocol::grpc::v1::Listener;
+use security::tls::ClientAuth;
 use tokio::net::TcpListener;
-use tracing::warn;
+use tracing::info;
 use transport::ServerTls;
 
 use super::StartError;
@@ -16,7 +17,7 @@ use super::startup_ports::EarlyPorts;
 use crate::config::advertised_host;
 use crate::config::{BrokerConfig, HostPort, ListenerConfig};
 use server::listener;
-use server::listener::{PeerPolicy, Tls};
+use server::listener::{PeerPolicy, Tls, warn_of_exposure};
 
 /// A port that is bound and not served yet.
 pub(super) struct BoundPort {
@@ -27,15 +28,16 @@ pub(super) struct BoundPort {
 
 /// All ports of a broker.
 pub(super) struct BoundPorts {
-    pub(super) internal: BoundPort,
-    /// The peers that the internal port accepts.
-    pub(super) audience: PeerPolicy,
+    /// The internal port, unless it is the last of `clients`.
+    pub(super) internal: Option<BoundPort>,
+    /// The bound address of the internal port.
+    pub(super) internal_address: SocketAddr,
     /// The client ports, with their listener names.
     pub(super) clients: Vec<(String, BoundPort)>,
 }
 
 impl BoundPort {
-    async fn bind(address: &HostPort, tls: Tls) -> Result<Self, StartError> {
+    pub(super) async fn bind(address: &HostPort, tls: Tls) -> Result<Self, StartError> {
         let socket = listener::bind(address).await?;
         let address = socket.local_addr()?;
         Ok(Self { socket, address, tls })
@@ -44,45 +46,48 @@ impl BoundPort {
 
 impl BoundPorts {
     pub(super) async fn bind(config: &BrokerConfig) -> Result<Self, StartError> {
-        let internal = BoundPort::bind(&config.internal_listen, Tls::of_nodes(&config.node_tls)).await?;
-        let audience = PeerPolicy::of_nodes(&config.node_tls);
-        if audience != PeerPolicy::Members {
-            warn_of_exposure(&internal.address);
-        }
+        let nodes = &config.node_security.brokers;
+        let internal = BoundPort::bind(&config.internal_listen, Tls::of_nodes(nodes)).await?;
+        let internal_address = internal.address;
+        warn_of_exposure(nodes, internal_address);
+        let separate = config.listeners.len() - usize::from(config.shared_listener.is_some());
         let mut clients = Vec::new();
-        for listener in &config.listeners {
+        for listener in &config.listeners[..separate] {
             let port = BoundPort::bind(&listener.bind, tls(listener)?).await?;
             clients.push((listener.name.clone(), port));
         }
+        let internal = if let Some(shared) = config.listeners.get(separate) {
+            clients.push((shared.name.clone(), internal));
+            None
+        } else {
+            info!(
+                address = %internal_address,
+                "the internal port serves only nodes; ottla.inter.broker.listener.clients=true would open the inter-broker \
+                 listener to clients, as in Kafka"
+            );
+            Some(internal)
+        };
         advertised_host::log_defaults(config);
         Ok(Self {
             internal,
-            audience,
+            internal_address,
             clients,
         })
     }
 
     /// Serves the ports through `early` until it is dropped.
-    pub(super) fn serve_early(
-        mut self,
-        early: &EarlyPorts,
-        config: &BrokerConfig,
-    ) -> Result<Self, StartError> {
+    pub(super) fn serve_early(&self, early: &EarlyPorts, config: &BrokerConfig) -> Result<(), StartError> {
         let consoles = Consoles::new(config, early.identity());
-        let tls = self.internal.tls.clone();
-        self.internal.socket = early.serve_internal(self.internal.socket, tls, self.audience)?;
-        let mut clients = Vec::new();
-        for ((name, port), listener) in self.clients.into_iter().zip(&config.listeners) {
-            debug_assert_eq!(
-                name, listener.name,
-                "ports are bound in the order of the listeners"
-            );
-            let console = consoles.router(listener, consoles::not_yet());
-            let socket =
-                early.serve_client(port.socket, port.tls.clone(), console, listener.sasl.is_some())?;
-            clients.push((name, BoundPort { socket, ..port }));
+        let mut nodes = Some(early.node_services(node_policy(config)));
+        if let Some(port) = &self.internal {
+            early.serve(port, None, nodes.take())?;
         }
-        Ok(Self { clients, ..self })
+        // A shared listener is the last one.
+        for ((_, port), listener) in self.clients.iter().zip(&config.listeners).rev() {
+            let console = consoles.router(listener, consoles::not_yet());
+            early.serve(port, Some(early.client_services(console, listener)), nodes.take())?;
+        }
+        Ok(())
     }
 
     /// The advertised listeners, with port 0 replaced by the bound port.
@@ -106,18 +111,18 @@ impl BoundPorts {
         endpoints.iter().map(listener).collect()
     }
 
-    /// The client listeners that have TLS, by name.
+    /// The client listeners that have TLS, by name. A shared listener's certificate counts as the node's.
     pub(super) fn client_tls(&self) -> HashMap<String, Arc<ServerTls>> {
         let with_tls = self.clients.iter().filter_map(|(name, port)| match &port.tls {
-            Tls::Always(tls) | Tls::Either(tls) => Some((name.clone(), Arc::clone(tls))),
-            Tls::Never => None,
+            Tls::Always(tls) => Some((name.clone(), Arc::clone(tls))),
+            Tls::Never | Tls::Either(_) => None,
         });
         with_tls.collect()
     }
 
     /// The advertised address of the internal port.
     pub(super) fn internal_address(&self, advertised: &HostPort) -> String {
-        with_port(advertised, self.internal.address.port()).to_string()
+        with_port(advertised, self.internal_address.port()).to_string()
     }
 }
 
@@ -138,12 +143,15 @@ fn with_port(address: &HostPort, bound: u16) -> HostPort {
     HostPort::new(address.host.as_str(), port)
 }
 
-/// Warns if the unauthenticated internal port is reachable from other machines.
-fn warn_of_exposure(address: &SocketAddr) {
-    if !address.ip().is_loopback() {
-        warn!(
-            %address,
-            "the internal port is unauthenticated and reachable from other machines: keep it behind a firewall, or give the nodes certificates (docs/security.md)"
-        );
-    }
+/// The access rules of the internal port, without the cluster's users and ACLs.
+pub(super) fn node_policy(config: &BrokerConfig) -> PeerPolicy {
+    PeerPolicy::new(config.node_security.brokers.clone(), config.authorizer.clone())
+}
+
+/// Whether every client of `listener` needs a certificate.
+pub(super) fn requires_certificate(listener: &ListenerConfig) -> bool {
+    listener
+        .tls
+        .as_ref()
+        .is_some_and(|tls| tls.client_auth == ClientAuth::Required)
 }

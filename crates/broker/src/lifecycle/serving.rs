@@ -1,6 +1,5 @@
 //! Builds the services of a broker's ports once its components have started.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -8,13 +7,13 @@ use replication::streams::{LeaderService, replication_server};
 use security::Principal;
 use security::acl::Operation;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
 use super::client_port::KafkaPort;
 use super::consoles::{Consoles, host_names};
-use super::ports::{BoundPort, BoundPorts};
+use super::ports::{BoundPort, BoundPorts, node_policy, requires_certificate};
 use super::readiness::{InitialSync, readiness};
 use super::start::Base;
 use super::{Ports, StartError, public_services};
@@ -23,7 +22,6 @@ use crate::api::auth;
 use crate::api::auth::{StaleGuard, Verifier};
 use crate::api::records::RecordsService;
 use crate::clients::caller::{Caller, INTERNAL_PORT};
-use crate::config::ConnectionLimits;
 use crate::context::BrokerContext;
 use crate::control_plane::applied_metadata::AppliedMetadataService;
 use crate::control_plane::identity::NodeIdentity;
@@ -35,7 +33,7 @@ use crate::service::Service;
 use server::http;
 use server::http::{MetricNamesPolicy, MetricsPage};
 use server::listener;
-use server::listener::{ConnectionGate, Http2Windows, PeerPolicy, Services, Tls, keep_certificate};
+use server::listener::{ClientServices, ConnectionGate, NodeServices, Services, Tls, keep_certificate};
 use server::log_limiter::LogRateLimiter;
 
 /// The state that all ports share.
@@ -57,12 +55,42 @@ impl Serving {
         leaders: LeaderService,
     ) -> Result<Ports, StartError> {
         let stop_clients = base.stop.child_token();
-        let internal = ports.internal.address;
-        let internal_server = self.serve_internal(ports.internal, ports.audience, base, leaders);
-        let (clients, client_servers) = self.serve_clients(ports.clients, &base.identity, &stop_clients)?;
+        let clients = ports
+            .clients
+            .iter()
+            .map(|(name, port)| (name.clone(), port.address))
+            .collect();
+        let mut served = self.client_services(ports.clients, &base.identity, &stop_clients)?;
+        let mut client_servers = Vec::new();
+        let (port, shared) = match ports.internal {
+            Some(port) => (port, None),
+            None => {
+                let (port, shared) = served.pop().expect("the shared listener is the last one");
+                let (stop, connections) = (stop_clients.clone(), shared.connections.clone());
+                client_servers.push(tokio::spawn(async move {
+                    stop.cancelled().await;
+                    connections.close();
+                    connections.wait().await;
+                }));
+                (port, Some(shared))
+            }
+        };
+        let serve = |port: BoundPort, clients, nodes, stop| {
+            let tls = port.tls;
+            tokio::spawn(listener::serve(
+                port.socket,
+                Services { tls, clients, nodes },
+                stop,
+            ))
+        };
+        let nodes = self.node_services(base, leaders);
+        let internal_server = serve(port, shared, Some(nodes), base.stop.child_token());
+        for (port, services) in served {
+            client_servers.push(serve(port, Some(services), None, stop_clients.clone()));
+        }
         Ok(Ports {
             clients,
-            internal,
+            internal: ports.internal_address,
             stop_clients,
             client_servers,
             internal_server,
@@ -90,13 +118,7 @@ impl Serving {
         }))
     }
 
-    fn serve_internal(
-        &self,
-        port: BoundPort,
-        audience: PeerPolicy,
-        base: &Base,
-        leaders: LeaderService,
-    ) -> JoinHandle<()> {
+    fn node_services(&self, base: &Base, leaders: LeaderService) -> NodeServices {
         let identity = || Arc::clone(&base.identity);
         let metadata = || Arc::clone(&base.metadata);
         let admin = AdminService::new(Arc::clone(&self.context), INTERNAL_PORT);
@@ -109,16 +131,10 @@ impl Serving {
         .add_service(peers::admin::server(admin, identity()))
         .add_service(RelayService::server(identity(), Arc::clone(&self.context)))
         .add_service(AppliedMetadataService::server(identity(), metadata()));
-        let services = Services {
-            tls: port.tls,
-            audience,
+        NodeServices {
             web: self.web(INTERNAL_PORT, node),
-            windows: Http2Windows::NODES,
-            kafka: None,
-        };
-        let gate = ConnectionGate::new(ConnectionLimits::default());
-        let stop = base.stop.child_token();
-        tokio::spawn(listener::serve(port.socket, services, gate, stop))
+            policy: node_policy(&base.config).following(base.images.clone()),
+        }
     }
 
     /// The credential verifier for a listener, if it uses SASL.
@@ -135,12 +151,12 @@ impl Serving {
         Ok(verifier.map(Arc::new))
     }
 
-    fn serve_clients(
+    fn client_services(
         &self,
         ports: Vec<(String, BoundPort)>,
         identity: &Arc<NodeIdentity>,
         stop: &CancellationToken,
-    ) -> ServedClients {
+    ) -> Result<Vec<(BoundPort, ClientServices)>, StartError> {
         let context = &self.context;
         let consoles = Consoles::new(&context.config, Arc::clone(identity));
         let records = RecordsService::new(Arc::clone(context), self.open.clone(), stop.clone());
@@ -150,7 +166,7 @@ impl Serving {
             Some(limit) => gate.sparing_logs(context.config.node_id, limit),
             None => gate,
         };
-        let (mut addresses, mut servers) = (Vec::new(), Vec::new());
+        let mut served = Vec::new();
         for ((name, port), listener) in ports.into_iter().zip(&context.config.listeners) {
             debug_assert_eq!(
                 name, listener.name,
@@ -177,23 +193,19 @@ impl Serving {
                 let name = Arc::from(name.as_str());
                 tokio::spawn(keep_certificate(name, Arc::clone(tls), stop.clone()));
             }
-            let services = Services {
-                tls: port.tls,
-                audience: PeerPolicy::Clients,
+            let services = ClientServices {
                 web: match verifier {
                     Some(verifier) => auth::authenticated(web, verifier),
                     None => web,
                 },
-                windows: Http2Windows::CLIENTS,
-                kafka: Some(Arc::new(kafka)),
+                kafka: Arc::new(kafka),
+                gate: gate.of_listener(&name),
+                requires_certificate: requires_certificate(listener),
+                stop: stop.clone(),
+                connections: TaskTracker::new(),
             };
-            let served = listener::serve(port.socket, services, gate.of_listener(&name), stop.clone());
-            servers.push(tokio::spawn(served));
-            addresses.push((name, port.address));
+            served.push((port, services));
         }
-        Ok((addresses, servers))
+        Ok(served)
     }
 }
-
-/// The addresses by listener, and the servers.
-type ServedClients = Result<(Vec<(String, SocketAddr)>, Vec<JoinHandle<()>>), StartError>;

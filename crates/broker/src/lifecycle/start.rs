@@ -85,7 +85,7 @@ pub enum StartError {
     #[error(transparent)]
     Identity(#[from] MetaPropertiesError),
     /// A thread could not be spawned, or a socket's address could not be read.
-    #[error("the system refuses: {0}")]
+    #[error("operating system error: {0}")]
     System(#[from] std::io::Error),
     /// The compiled-in service descriptors are inconsistent.
     #[error("service descriptors: {0}")]
@@ -126,10 +126,10 @@ impl Broker {
         let cluster_id = known_cluster(&config).await?;
         let identity_with = |directory| {
             NodeIdentity::new(config.node_id, directory, incarnation, cluster_id.clone())
-                .dialing(config.node_tls.dialer())
+                .dialing(config.node_security.dialer())
         };
         let early = EarlyPorts::new(metrics.clone(), identity_with(DirectoryId::ZERO));
-        let ports = ports.serve_early(&early, &config)?;
+        ports.serve_early(&early, &config)?;
 
         let clock = ClusterClock::new();
         let disks = Disks::open(&config, cluster_id.clone(), clock.clone(), incarnation).await?;

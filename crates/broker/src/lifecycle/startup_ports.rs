@@ -2,6 +2,7 @@
 //! that it is alive, that it is not ready, and its incarnation. The controller's crash probe therefore learns
 //! immediately that the previous process is dead.
 
+use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use axum::Router;
@@ -10,10 +11,12 @@ use futures::future::BoxFuture;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
+use super::ports::{BoundPort, requires_certificate};
 use crate::api::auth;
-use crate::config::ConnectionLimits;
+use crate::config::{ConnectionLimits, ListenerConfig};
 use crate::control_plane::controller_client::ControllerLocator;
 use crate::control_plane::identity::NodeIdentity;
 use crate::control_plane::node_service::NodeService;
@@ -21,7 +24,7 @@ use server::http;
 use server::http::Readiness;
 use server::listener;
 use server::listener::{
-    ConnectionGate, Http2Windows, KafkaService, Peer, PeerPolicy, Services, SniffedStream, Tls,
+    ClientServices, ConnectionGate, KafkaService, NodeServices, Peer, PeerPolicy, Services, SniffedStream,
 };
 
 /// Serves the ports until it is dropped. They stay bound for the real servers.
@@ -50,33 +53,31 @@ impl EarlyPorts {
         Arc::clone(&self.identity)
     }
 
-    /// Temporarily serves the HTTP endpoints and `console` on a client port, and returns the port.
-    pub(super) fn serve_client(
-        &self,
-        port: TcpListener,
-        tls: Tls,
-        console: Router,
-        has_sasl: bool,
-    ) -> std::io::Result<TcpListener> {
+    /// The HTTP endpoints and `console`.
+    pub(super) fn client_services(&self, console: Router, listener: &ListenerConfig) -> ClientServices {
         let web = self.pages(Routes::default()).merge(console);
-        let web = if has_sasl {
-            auth::before_logins_work(web)
-        } else {
-            web
-        };
-        self.serve(port, tls, PeerPolicy::Clients, web)
+        ClientServices {
+            web: if listener.sasl.is_some() {
+                auth::before_logins_work(web)
+            } else {
+                web
+            },
+            kafka: Arc::new(ClosedKafkaPort),
+            gate: ConnectionGate::new(ConnectionLimits::default()),
+            requires_certificate: requires_certificate(listener),
+            stop: self.stop.clone(),
+            connections: TaskTracker::new(),
+        }
     }
 
-    /// Temporarily serves the HTTP endpoints and this node's identity on the internal port, and returns the port.
-    pub(super) fn serve_internal(
-        &self,
-        port: TcpListener,
-        tls: Tls,
-        audience: PeerPolicy,
-    ) -> std::io::Result<TcpListener> {
+    /// The HTTP endpoints and this node's identity.
+    pub(super) fn node_services(&self, policy: PeerPolicy) -> NodeServices {
         let nobody = ControllerLocator::new(Arc::clone(&self.identity), Vec::new());
         let node = NodeService::server(Arc::clone(&self.identity), nobody, None);
-        self.serve(port, tls, audience, self.pages(Routes::new(node)))
+        NodeServices {
+            web: self.pages(Routes::new(node)),
+            policy,
+        }
     }
 
     fn pages(&self, grpc: Routes) -> Router {
@@ -88,25 +89,20 @@ impl EarlyPorts {
     }
 
     /// Accepts on a duplicate of the socket, so that the port stays bound when this server stops.
-    fn serve(
+    pub(super) fn serve(
         &self,
-        port: TcpListener,
-        tls: Tls,
-        audience: PeerPolicy,
-        web: Router,
-    ) -> std::io::Result<TcpListener> {
-        let socket = port.into_std()?;
-        let second = TcpListener::from_std(socket.try_clone()?)?;
-        let services = Services {
-            tls,
-            audience,
-            web,
-            windows: Http2Windows::CLIENTS,
-            kafka: Some(Arc::new(ClosedKafkaPort)),
-        };
-        let gate = ConnectionGate::new(ConnectionLimits::default());
-        tokio::spawn(listener::serve(second, services, gate, self.stop.clone()));
-        TcpListener::from_std(socket)
+        port: &BoundPort,
+        clients: Option<ClientServices>,
+        nodes: Option<NodeServices>,
+    ) -> std::io::Result<()> {
+        let duplicate = TcpListener::from_std(port.socket.as_fd().try_clone_to_owned()?.into())?;
+        let tls = port.tls.clone();
+        tokio::spawn(listener::serve(
+            duplicate,
+            Services { tls, clients, nodes },
+            self.stop.clone(),
+        ));
+        Ok(())
     }
 }
 
@@ -122,16 +118,20 @@ impl KafkaService for ClosedKafkaPort {
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
+    use std::time::Duration;
 
     use protocol::grpc::v1::ProbeRequest;
     use protocol::grpc::v1::node_client::NodeClient;
     use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
+    use security::node::listener_settings;
+    use server::listener::Tls;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tonic::Code;
     use tonic::transport::Endpoint;
+    use transport::NodeListener;
 
     use super::*;
-    use crate::config::HostPort;
+    use crate::config::{HostPort, SecurityProtocol};
 
     async fn probe(address: SocketAddr) -> Result<IncarnationId, Code> {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
@@ -151,14 +151,20 @@ mod tests {
         let identity = NodeIdentity::new(BrokerId(1), DirectoryId::ZERO, incarnation, Some(cluster));
         let early = EarlyPorts::new(http::recorder().handle(), identity);
         let any = HostPort::new("127.0.0.1", 0);
-        let port = || listener::bind(&any);
-        let internal = early
-            .serve_internal(port().await.unwrap(), Tls::Never, PeerPolicy::Nodes)
-            .unwrap();
-        let client = early
-            .serve_client(port().await.unwrap(), Tls::Never, Router::new(), true)
-            .unwrap();
-        let (internal_at, client_at) = (internal.local_addr().unwrap(), client.local_addr().unwrap());
+        let port = || BoundPort::bind(&any, Tls::Never);
+        let (internal, client) = (port().await.unwrap(), port().await.unwrap());
+        let nodes = early.node_services(PeerPolicy::new(NodeListener::default(), None));
+        early.serve(&internal, None, Some(nodes)).unwrap();
+        let with_sasl = ListenerConfig {
+            name: "CLIENTS".to_owned(),
+            bind: any.clone(),
+            security_protocol: SecurityProtocol::SaslPlaintext,
+            tls: None,
+            sasl: Some(listener_settings(Vec::new(), None, Duration::ZERO)),
+        };
+        let clients = early.client_services(Router::new(), &with_sasl);
+        early.serve(&client, Some(clients), None).unwrap();
+        let (internal_at, client_at) = (internal.address, client.address);
         assert_eq!(probe(internal_at).await, Ok(incarnation));
         assert_eq!(probe(client_at).await, Err(Code::Unimplemented));
         let mut scraper = tokio::net::TcpStream::connect(client_at).await.unwrap();

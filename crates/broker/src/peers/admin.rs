@@ -13,6 +13,7 @@ use protocol::features::NUMBERED_ENTRIES;
 use protocol::grpc::v1::InternalHello;
 use protocol::grpc::v1::admin_client::AdminClient;
 use protocol::grpc::v1::admin_server::{Admin, AdminServer};
+use server::listener::HELLO_HEADER;
 use tonic::metadata::{BinaryMetadataValue, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -23,8 +24,6 @@ use transport::Dialer;
 use super::Peers;
 use crate::control_plane::identity::NodeIdentity;
 
-/// The gRPC metadata key for the calling broker's hello message.
-const HELLO: &str = "ottla-hello-bin";
 /// The metadata key with which first-release brokers mark forwarded requests. They serve the admin API only on client
 /// ports. A client could forge the key, so it is ignored once the cluster's feature level excludes that release.
 const PASSED_ON: &str = "ottla-passed-on";
@@ -51,7 +50,7 @@ pub(crate) enum Introduction {
 impl Interceptor for Introduction {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         match self {
-            Self::Hello(hello) => drop(request.metadata_mut().insert_bin(HELLO, hello.clone())),
+            Self::Hello(hello) => drop(request.metadata_mut().insert_bin(HELLO_HEADER, hello.clone())),
             Self::OfFirstRelease => {
                 let marked = MetadataValue::from_static("1");
                 drop(request.metadata_mut().insert(PASSED_ON, marked));
@@ -86,13 +85,15 @@ pub(crate) fn server<A: Admin>(
     identity: Arc<NodeIdentity>,
 ) -> InterceptedService<AdminServer<A>, impl Interceptor + Clone> {
     AdminServer::with_interceptor(admin, move |mut request: Request<()>| {
-        let hello = request.metadata().get_bin(HELLO);
-        let hello = hello.ok_or_else(|| Status::invalid_argument("the request has no greeting"))?;
+        let hello = request.metadata().get_bin(HELLO_HEADER);
+        let hello =
+            hello.ok_or_else(|| Status::invalid_argument("the request has no node handshake (hello)"))?;
         let hello = hello
             .to_bytes()
             .ok()
             .and_then(|hello| InternalHello::decode(hello).ok());
-        let hello = hello.ok_or_else(|| Status::invalid_argument("the greeting cannot be read"))?;
+        let hello =
+            hello.ok_or_else(|| Status::invalid_argument("the node handshake (hello) is malformed"))?;
         identity.check(&hello)?;
         request.extensions_mut().insert(OfPeer(BrokerId(hello.node_id)));
         Ok(request)
@@ -118,7 +119,7 @@ impl Peers {
             (broker.internal_address.clone(), Introduction::Hello(hello))
         };
         let unreachable = |error: tonic::transport::Error| {
-            Status::unavailable(format!("broker {id} does not answer: {error}"))
+            Status::unavailable(format!("broker {id} does not respond: {error}"))
         };
         let endpoint = Dialer::endpoint(&address)
             .map_err(unreachable)?

@@ -112,9 +112,10 @@ impl Activator {
         pending: &PendingRecovery,
         image: &ClusterImage,
     ) -> Result<(), ActivationBlocked> {
+        let to_brokers = self.peers.brokers();
         let (brokers, controllers) = tokio::join!(
-            self.probe_all(pending.brokers.clone().into_iter().collect()),
-            self.probe_all(pending.controllers.iter().cloned().collect()),
+            Self::probe_all(&to_brokers, pending.brokers.clone().into_iter().collect()),
+            Self::probe_all(&self.peers, pending.controllers.iter().cloned().collect()),
         );
         let brokers: BTreeMap<BrokerId, NodeState> = brokers.into_iter().collect();
         let start = image.offset.unwrap_or_default();
@@ -124,8 +125,7 @@ impl Activator {
         // other brokers.
         for broker in pending.brokers_to_ask(image, &brokers, &controllers)? {
             let replaces = pending.replaces.iter().copied();
-            match self
-                .peers
+            match to_brokers
                 .accept_recovery(broker, &pending.brokers[&broker], start, replaces)
                 .await
             {
@@ -146,14 +146,14 @@ impl Activator {
             .map_err(|waiting| failure.unwrap_or(waiting))
     }
 
-    async fn probe_all(&self, nodes: Vec<(BrokerId, String)>) -> Vec<(BrokerId, NodeState)> {
-        let probes =
-            stream::iter(nodes).map(|(id, address)| async move { (id, self.probe(id, &address).await) });
+    async fn probe_all(peers: &Peers, nodes: Vec<(BrokerId, String)>) -> Vec<(BrokerId, NodeState)> {
+        let probes = stream::iter(nodes)
+            .map(|(id, address)| async move { (id, Self::probe(peers, id, &address).await) });
         probes.buffer_unordered(CONCURRENT_CALLS).collect().await
     }
 
-    async fn probe(&self, node: BrokerId, address: &str) -> NodeState {
-        let reply = match self.peers.probe(Some(node), address, PROBE_TIMEOUT).await {
+    async fn probe(peers: &Peers, node: BrokerId, address: &str) -> NodeState {
+        let reply = match peers.probe(Some(node), address, PROBE_TIMEOUT).await {
             Ok(reply) => reply,
             Err(status)
                 if status.code() != Code::FailedPrecondition && Peers::is_listening(address).await =>
@@ -170,7 +170,7 @@ impl Activator {
             None if is_controller => (None, None),
             // An older broker reports its position only with its whole image.
             None => {
-                let image = self.peers.read_image(node, address).await.ok();
+                let image = peers.read_image(node, address).await.ok();
                 (image.as_deref().and_then(MetadataPosition::of), None)
             }
         };

@@ -24,7 +24,7 @@ const MAX_MESSAGE: usize = 16 << 20;
 /// How many nodes are called at the same time.
 pub(super) const CONCURRENT_CALLS: usize = 32;
 
-/// Calls other nodes on behalf of one controller.
+/// Calls other nodes on behalf of one controller: other controllers, unless it is made by [`Peers::brokers`].
 #[derive(Debug)]
 pub(super) struct Peers {
     dialer: Dialer,
@@ -34,6 +34,11 @@ pub(super) struct Peers {
 impl Peers {
     pub(super) fn new(dialer: Dialer, hello: InternalHello) -> Self {
         Self { dialer, hello }
+    }
+
+    /// The same calls, to brokers.
+    pub(super) fn brokers(&self) -> Self {
+        Self::new(self.dialer.to_brokers(), self.hello.clone())
     }
 
     fn hello(&self, expected: Option<BrokerId>) -> InternalHello {
@@ -111,7 +116,7 @@ impl Peers {
                     return Ok(Arc::new(reader.finish()));
                 }
             }
-            Err(Status::data_loss("its metadata was cut off"))
+            Err(Status::data_loss("the node's metadata snapshot is incomplete"))
         })
         .await
     }

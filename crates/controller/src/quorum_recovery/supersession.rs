@@ -87,10 +87,13 @@ impl SupersessionWatch {
             .cycle()
             .skip(first)
             .take(brokers.len().min(BROKERS_PER_ROUND));
-        let nodes: Vec<&(BrokerId, String)> = controllers.iter().chain(brokers).collect();
+        let to_brokers = self.peers.brokers();
         let mut probes = Vec::new();
-        for (id, address) in nodes {
+        for (id, address) in &controllers {
             probes.push(self.peers.probe(Some(*id), address, PROBE_TIMEOUT));
+        }
+        for (id, address) in brokers {
+            probes.push(to_brokers.probe(Some(*id), address, PROBE_TIMEOUT));
         }
         for reply in join_all(probes).await.into_iter().flatten() {
             self.on_status(image, reply.metadata).await;

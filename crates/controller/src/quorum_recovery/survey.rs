@@ -117,7 +117,7 @@ impl Survey {
                 .filter(|broker| asked_brokers.insert(broker.clone()))
                 .collect();
             if !brokers.is_empty() {
-                survey.ask_brokers(peers, brokers).await;
+                survey.ask_brokers(&peers.brokers(), brokers).await;
                 continue;
             }
             // Query the controllers after the brokers, so that a working quorum's metadata is at least as new as
@@ -144,7 +144,7 @@ impl Survey {
         let replies: Vec<_> = probes.buffer_unordered(CONCURRENT_CALLS).collect().await;
         for (expected, address, reply) in replies {
             let reply = reply.and_then(|reply| match reply.quorum {
-                Some(_) => Err("a controller listens there".to_owned()),
+                Some(_) => Err("the address belongs to a controller".to_owned()),
                 None => Ok(reply),
             });
             let named = reply.as_ref().ok().and_then(|reply| reply.hello.as_ref());
@@ -174,7 +174,7 @@ impl Survey {
     ) -> Result<BrokerMetadata, String> {
         let status = reply.metadata.as_ref();
         if status.is_some_and(|status| status.starting) {
-            return Err("it is still opening its log directories".to_owned());
+            return Err("the broker is still opening its log directories".to_owned());
         }
         let position = status.and_then(MetadataPosition::from_status);
         // Most brokers are at the same entry, and an image can be large.

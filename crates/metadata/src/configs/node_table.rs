@@ -237,16 +237,16 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::List,
         Some(""),
         Valid::Any,
-        "The internal ports of some controllers, as `host:port`. A node that joins a cluster uses them to discover \
-         the other controllers.",
+        "The internal ports of some controllers, as `host:port`. A node uses them to discover the other controllers. \
+         Without `controller.quorum.voters`, blank controllers that all list each other here found a quorum.",
     ),
     fixed(
         "controller.quorum.voters",
         ConfigKind::List,
         None,
         Valid::NonEmpty,
-        "The internal ports of all controllers, as `id@host:port`. Required, unless the node joins an existing \
-         cluster through `controller.quorum.bootstrap.servers`.",
+        "The internal ports of all controllers, as `id@host:port`. Required, unless \
+         `controller.quorum.bootstrap.servers` is set.",
     ),
     fixed(
         "default.replication.factor",
@@ -369,8 +369,9 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::String,
         None,
         Valid::Any,
-        "The name of the listener in `listeners` that is the broker's internal port. Defaults to the listener named \
-         INTERNAL. If there is none, the internal port is the first client port + 10000 on the loopback interface.",
+        "The name of the listener in `listeners` that is the broker's internal port. It also serves clients, subject to \
+         `ottla.inter.broker.listener.clients`. Defaults to the listener named INTERNAL. If there is none, the broker uses \
+         the listener named by `security.inter.broker.protocol`, or the first client port + 10000 on the loopback interface.",
     ),
     fixed(
         "leader.imbalance.check.interval.seconds",
@@ -392,8 +393,8 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::List,
         None,
         Valid::Any,
-        "The security protocol of each listener, as `NAME:PROTOCOL`. A client listener can use PLAINTEXT, SSL, \
-         SASL_PLAINTEXT or SASL_SSL. An internal listener can use PLAINTEXT or SSL.",
+        "The security protocol of each listener, as `NAME:PROTOCOL`. The protocols are PLAINTEXT, SSL, \
+         SASL_PLAINTEXT and SASL_SSL.",
     ),
     fixed(
         "listeners",
@@ -687,7 +688,7 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Int,
         None,
         Valid::AtLeast(0),
-        "The node's id, which must be unique across brokers and controllers. Required.",
+        "The node's id, which must be unique across brokers and controllers. Required, unless `broker.id` is set.",
     ),
     taken(
         "num.io.threads",
@@ -854,13 +855,22 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
          or after a failover. Compacted topics are not evicted. -1 leaves eviction to the kernel.",
     ),
     fixed(
+        "ottla.inter.broker.listener.clients",
+        ConfigKind::String,
+        Some("auto"),
+        Valid::OneOf(&["auto", "true", "false"]),
+        "Whether the inter-broker listener also serves clients and is advertised to them. `true` is Kafka's behaviour. \
+         `auto` serves them unless they would bypass the authentication of another listener.",
+    ),
+    fixed(
         "ottla.internal.tls",
         ConfigKind::String,
         Some("require"),
         Valid::OneOf(&["accept", "dial", "require"]),
         "The node's stage in a migration to TLS between nodes. It applies if `listener.security.protocol.map` maps \
          the internal listener to SSL. `accept`: the node accepts plaintext and TLS, and connects in plaintext. \
-         `dial`: it accepts both, and connects with TLS. `require`: it serves only nodes that present a certificate.",
+         `dial`: it accepts both, and connects with TLS. `require`: it serves only nodes that present a certificate. \
+         If the key is set, the node needs a node certificate, and does not fall back to an ordinary one.",
     ),
     agreed(
         "ottla.internal.topic.deletion.enable",
@@ -896,11 +906,20 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
          almost stops their replication.",
     ),
     fixed(
+        "ottla.sasl.jaas.file",
+        ConfigKind::String,
+        None,
+        Valid::Any,
+        "The path of a JAAS file with `KafkaServer` sections. By default, the file that \
+         `-Djava.security.auth.login.config` names in `KAFKA_OPTS` is read. `sasl.jaas.config` takes precedence.",
+    ),
+    fixed(
         "process.roles",
         ConfigKind::List,
         None,
         Valid::OneOf(&["broker", "controller"]),
-        "The node's roles: `broker`, `controller` or both. Required.",
+        "The node's roles: `broker`, `controller` or both. Required, except in a ZooKeeper-mode file and in container \
+         mode, where the default is a cluster of one node.",
     ),
     live(
         "replica.alter.log.dirs.io.max.bytes.per.second",
@@ -941,7 +960,24 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         Valid::Any,
         "The users and passwords for SASL/PLAIN. Set it as `listener.name.NAME.plain.sasl.jaas.config`, in the form \
          `org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\";`. If it is not \
-         set, PLAIN authenticates against the cluster's SCRAM users.",
+         set, PLAIN authenticates against the cluster's SCRAM users. On the inter-broker and controller listeners, \
+         `username` and `password` are the node's own login, for PLAIN or SCRAM.",
+    ),
+    fixed(
+        "sasl.mechanism.controller.protocol",
+        ConfigKind::String,
+        Some("GSSAPI"),
+        Valid::Any,
+        "The mechanism with which a node logs in to a controller listener that uses SASL: PLAIN, SCRAM-SHA-256 or \
+         SCRAM-SHA-512. The login is the `username` and `password` of that listener's `sasl.jaas.config`.",
+    ),
+    fixed(
+        "sasl.mechanism.inter.broker.protocol",
+        ConfigKind::String,
+        Some("GSSAPI"),
+        Valid::Any,
+        "The mechanism with which a node logs in to an inter-broker listener that uses SASL: PLAIN, SCRAM-SHA-256 or \
+         SCRAM-SHA-512. The login is the `username` and `password` of that listener's `sasl.jaas.config`.",
     ),
     fixed(
         "sasl.oauthbearer.allow.unverified.audience",
@@ -1011,8 +1047,7 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::String,
         Some("PLAINTEXT"),
         Valid::OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]),
-        "The security protocol of the internal listener, if `listener.security.protocol.map` has no entry for it: \
-         PLAINTEXT or SSL.",
+        "The security protocol of the inter-broker listener, if `listener.security.protocol.map` has no entry for it.",
     ),
     fixed(
         "socket.request.max.bytes",
@@ -1040,8 +1075,8 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::List,
         Some(""),
         Valid::Any,
-        "The enabled cipher suites, by their Java names or, for TLS 1.3, their OpenSSL names. By default, all \
-         supported suites are enabled.",
+        "The enabled cipher suites, by their Java names. By default, all supported suites are enabled. Unsupported \
+         suites are skipped with a warning if a supported one remains.",
     ),
     fixed(
         "ssl.client.auth",
@@ -1056,15 +1091,22 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::List,
         Some("TLSv1.2,TLSv1.3"),
         Valid::NonEmpty,
-        "The enabled TLS versions. Only TLSv1.2 and TLSv1.3 are supported.",
+        "The enabled TLS versions. Versions before TLSv1.2 are skipped with a warning if TLSv1.2 or TLSv1.3 remains.",
+    ),
+    fixed(
+        "ssl.endpoint.identification.algorithm",
+        ConfigKind::String,
+        Some("https"),
+        Valid::Any,
+        "Whether a node checks that another node's certificate names the host that it connected to. An empty value \
+         disables the check.",
     ),
     fixed(
         "ssl.key.password",
         ConfigKind::Password,
         None,
         Valid::Any,
-        "The password of an encrypted private key. Ottla does not support encrypted keys; protect the key with file \
-         permissions.",
+        "The password of the private key. By default, `ssl.keystore.password` is used.",
     ),
     fixed(
         "ssl.keystore.certificate.chain",
@@ -1085,22 +1127,23 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::String,
         None,
         Valid::Any,
-        "The path of a PEM file with the private key and the certificate chain. The file is reloaded when it \
-         changes.",
+        "The path of a JKS, PKCS12 or PEM file with the private key and the certificate chain. The file is reloaded \
+         when it changes.",
     ),
     fixed(
         "ssl.keystore.password",
         ConfigKind::Password,
         None,
         Valid::Any,
-        "The key store's password. Ottla supports only PEM key stores, which have no password.",
+        "The password of a JKS or PKCS12 key store.",
     ),
     fixed(
         "ssl.keystore.type",
         ConfigKind::String,
         Some("JKS"),
         Valid::Any,
-        "The key store's format. Only PEM is supported, and it must be set explicitly.",
+        "The key store's format: JKS, PKCS12 or PEM. Ottla detects the format from the content, so any of the three \
+         opens all of them.",
     ),
     fixed(
         "ssl.principal.mapping.rules",
@@ -1122,7 +1165,7 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::String,
         None,
         Valid::Any,
-        "The path of a PEM file with the CA certificates that client certificates are verified against. The file is \
+        "The path of a JKS, PKCS12 or PEM file with the certificates that peers are verified against. The file is \
          reloaded when it changes.",
     ),
     fixed(
@@ -1130,14 +1173,15 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigKind::Password,
         None,
         Valid::Any,
-        "The trust store's password. Ottla supports only PEM trust stores, which have no password.",
+        "The password of a JKS or PKCS12 trust store. Without it, a JKS store is read without checking its integrity.",
     ),
     fixed(
         "ssl.truststore.type",
         ConfigKind::String,
         Some("JKS"),
         Valid::Any,
-        "The trust store's format. Only PEM is supported, and it must be set explicitly.",
+        "The trust store's format: JKS, PKCS12 or PEM. Ottla detects the format from the content, so any of the three \
+         opens all of them.",
     ),
     fixed(
         "super.users",

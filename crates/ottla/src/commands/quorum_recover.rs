@@ -12,10 +12,11 @@ use anyhow::{Context, ensure};
 use broker::control_plane::session::read_stored_metadata;
 use controller::quorum_recovery::{KnownNodes, Survivor, SurvivorConfig};
 use protocol::BrokerId;
+use server::listener::PeerPolicy;
 use storage::format::meta_properties;
-use transport::NodeTls;
+use transport::NodeSecurity;
 
-use crate::config::{Layers, NodeConfig};
+use crate::config::{self, NodeConfig};
 use cli::admin::confirm;
 use cli::printable::{eprint_line, eprint_report, print_line};
 
@@ -44,11 +45,7 @@ pub(super) struct Recover {
 
 impl Recover {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let properties = Layers::default()
-            .with_file(&self.config)?
-            .with_environment(std::env::vars())
-            .with_settings(&self.settings)?
-            .resolve()?;
+        let properties = config::load(Some(&self.config), &self.settings)?;
         let node = NodeConfig::from_properties(properties)?;
         tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -62,20 +59,15 @@ impl Recover {
         let own = node.node_id;
         let settings = node
             .controller
-            .with_context(|| format!("node {own} is no controller"))?;
-        let tls = match &node.node_tls {
-            Some(settings) => {
-                NodeTls::new(settings).context("the certificates of the internal port cannot be used")?
-            }
-            None => NodeTls::none(),
-        };
+            .with_context(|| format!("node {own} is not a controller"))?;
+        let security = NodeSecurity::load(&node.node_security)?;
         let voters = node.voters.iter();
         let survivor = Survivor::open(SurvivorConfig {
             node_id: own,
             log_dir: settings.log_dir.clone(),
             address: settings.advertised.to_string(),
             voters: voters.map(|voter| (voter.id, voter.address.to_string())).collect(),
-            dialer: tls.dialer(),
+            dialer: security.dialer().to_controllers(),
         })
         .await
         .with_context(|| {
@@ -100,7 +92,8 @@ impl Recover {
             let read = read_directory(&mut known, directory, own).await;
             read.with_context(|| format!("--log-dir {}", directory.display()))?;
         }
-        match discovery::listen_for_brokers(&settings.listen, &tls).await {
+        let policy = PeerPolicy::new(security.controllers, node.authorizer);
+        match discovery::listen_for_brokers(&settings.listen, policy).await {
             Ok(found) => known
                 .brokers
                 .extend(found.into_iter().map(|(id, address)| (Some(id), address))),
@@ -121,8 +114,9 @@ impl Recover {
         confirm(self.yes)?;
         let kept = survivor.recover(&survey, plan).await?;
         print_line!(
-            "controller {own} is a quorum of its own. Start it and the brokers; it becomes active once they have accepted the \
-             recovery. Then format other controllers with --no-initial-controllers and add them: ottla quorum add HOST:PORT"
+            "controller {own} now forms a single-voter quorum. Start it and the brokers; it becomes active once \
+             they have accepted the recovery. Then format other controllers with --no-initial-controllers and add \
+             them: ottla quorum add HOST:PORT"
         );
         if let Some(kept) = kept {
             print_line!("The previous metadata log is kept in {}", kept.display());

@@ -65,10 +65,15 @@ impl ProtocolMap {
     /// The protocol of the listener with this upper-case name. A listener that is not in the map uses its name as the
     /// protocol, such as SSL, or else `otherwise`.
     pub(crate) fn of(&self, name: &str, otherwise: SecurityProtocol) -> SecurityProtocol {
-        let mapped = self.0.get(name).copied();
-        mapped
+        self.get(name).unwrap_or(otherwise)
+    }
+
+    /// The protocol that the map or the listener's name gives it.
+    pub(crate) fn get(&self, name: &str) -> Option<SecurityProtocol> {
+        self.0
+            .get(name)
+            .copied()
             .or_else(|| SecurityProtocol::from_name(name))
-            .unwrap_or(otherwise)
     }
 
     /// The protocol of a client listener.

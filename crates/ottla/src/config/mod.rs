@@ -1,14 +1,28 @@
 //! A node's configuration: a properties file, overridden by the environment, overridden by `--set`.
 
+mod bitnami;
+mod container_files;
+mod defaults;
+mod draft;
+mod inter_broker;
+mod jaas_file;
+mod kafka_variables;
 mod layers;
 mod listeners;
+mod load;
 mod node;
+mod node_security;
 mod own_host;
+mod properties;
 mod reader;
 mod sasl;
 mod security;
+mod single_node;
 mod tls;
 mod unapplied;
+mod unknown_keys;
 
-pub(crate) use layers::{Layers, Properties};
+pub(crate) use layers::Layers;
+pub(crate) use load::{layers, load};
 pub(crate) use node::{ControllerSettings, NodeConfig};
+pub(crate) use properties::{AutoFormat, Ignored, InitialUser, Properties};

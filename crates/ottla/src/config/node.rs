@@ -5,7 +5,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use anyhow::{Context, bail, ensure};
 use broker::config::{
     BrokerConfig, ConnectionLimits, ConsumerGroupSettings, ControllerVoter, GroupSettings, HostPort,
-    JoinBackoff, ReplicaSelector, TransactionSettings,
+    JoinBackoff, ListenerConfig, ReplicaSelector, TransactionSettings,
 };
 use broker::config::{ConsoleAccess, ConsoleSettings};
 use cli::address::parse_address;
@@ -13,22 +13,19 @@ use coordinator::group::{AssignorKind, MigrationPolicy};
 use metadata::Endpoint;
 use metadata::configs::{NodeDefaults, list_items};
 use protocol::BrokerId;
-use security::tls::NodeTlsSettings;
-use transport::NodeTls;
+use security::acl::Authorizer;
+use security::node::NodeSecuritySettings;
+use transport::NodeSecurity;
 
 use super::{
     Properties,
+    inter_broker::{BrokerListeners, sort_listeners},
     listeners::{Listener, ProtocolMap, parse_list},
+    node_security::{NodeListeners, node_security},
     own_host::own_host,
     reader::Reader,
-    security::{authorizer, client_listener, node_tls},
+    security::authorizer,
 };
-
-/// The offset of a broker's internal port from its client port if no internal listener is configured.
-const INTERNAL_PORT_DISTANCE: u16 = 10_000;
-
-/// The default name of a broker's internal listener.
-const INTERNAL: &str = "INTERNAL";
 
 /// `process.roles`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,8 +52,10 @@ pub(crate) struct NodeConfig {
     pub(crate) known_controllers: Vec<ControllerVoter>,
     pub(crate) controller: Option<ControllerSettings>,
     pub(crate) broker: Option<BrokerConfig>,
-    /// The certificates with which nodes authenticate each other.
-    pub(crate) node_tls: Option<NodeTlsSettings>,
+    /// How nodes authenticate each other.
+    pub(crate) node_security: NodeSecuritySettings,
+    /// Decides which principals are nodes. `None` if authorization is disabled.
+    pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) properties: Properties,
 }
 
@@ -85,33 +84,39 @@ impl NodeConfig {
         } else {
             None
         };
-        let broker = if roles.broker {
+        let (broker, inter_broker) = if roles.broker {
             let own = listeners
                 .iter()
                 .filter(|listener| !controller_names.contains(&listener.name));
-            Some(broker(
-                &reader,
-                node_id,
-                &known,
-                &protocols,
-                own.cloned().collect(),
-                log_dirs,
-            )?)
+            let own = sort_listeners(&reader, (node_id, &known), &protocols, own.cloned().collect())?;
+            let name = own.inter_broker.name.clone();
+            (Some(broker(&reader, node_id, &known, own, log_dirs)?), Some(name))
         } else {
-            None
+            (None, None)
         };
-        let internal = internal_listeners(&reader, roles, &listeners, &controller_names);
         let advertised = controller.iter().map(|controller| &controller.advertised);
         let advertised = advertised.chain(broker.iter().map(|broker| &broker.internal_advertised));
-        let hosts = advertised.map(|address| address.host.clone()).collect();
-        let node_tls = node_tls(&reader, &internal, &protocols, node_id, hosts)?;
+        let mut own_names = listeners.iter().map(|listener| &listener.name);
+        let controller_name = own_names.find(|name| roles.controller && controller_names.contains(name));
+        let node = NodeListeners {
+            node_id,
+            hosts: advertised.map(|address| address.host.clone()).collect(),
+            inter_broker: inter_broker.as_deref(),
+            controller: controller_name.unwrap_or(&controller_names[0]),
+            is_controller: roles.controller,
+            is_standalone: roles.broker
+                && roles.controller
+                && known.iter().all(|other| known.len() == 1 || other.id == node_id),
+        };
+        let node_security = node_security(&reader, &protocols, node)?;
         Ok(Self {
             node_id,
             voters,
             known_controllers: known,
             controller,
             broker,
-            node_tls,
+            node_security,
+            authorizer: authorizer(&reader)?.map(Arc::new),
             properties: properties.clone(),
         })
     }
@@ -129,25 +134,6 @@ fn roles(reader: &Reader<'_>) -> anyhow::Result<RoleSet> {
         "required configuration process.roles is missing: broker, controller, or broker,controller"
     );
     Ok(roles)
-}
-
-/// The names of the listeners by which other nodes reach this one.
-fn internal_listeners(
-    reader: &Reader<'_>,
-    roles: RoleSet,
-    listeners: &[Listener],
-    controller_names: &[String],
-) -> Vec<String> {
-    let own = listeners.iter().map(|listener| &listener.name);
-    let of_controller = own
-        .filter(|name| roles.controller && controller_names.contains(name))
-        .take(1)
-        .cloned();
-    let of_broker = roles.broker.then(|| {
-        let named = reader.text("inter.broker.listener.name");
-        named.map_or_else(|| INTERNAL.to_owned(), |name| name.to_ascii_uppercase())
-    });
-    of_broker.into_iter().chain(of_controller).collect()
 }
 
 fn voters(reader: &Reader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
@@ -171,7 +157,7 @@ fn voters(reader: &Reader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
     let bootstrap = "controller.quorum.bootstrap.servers";
     ensure!(
         !voters.is_empty() || !reader.list(bootstrap).is_empty(),
-        "required configuration {key} is missing: id@host:port of every controller; or {bootstrap} to join an existing cluster"
+        "required configuration {key} is missing: id@host:port of every controller; or {bootstrap}"
     );
     Ok(voters)
 }
@@ -253,44 +239,14 @@ fn broker(
     reader: &Reader<'_>,
     node_id: BrokerId,
     voters: &[ControllerVoter],
-    protocols: &ProtocolMap,
-    mut listeners: Vec<Listener>,
+    listeners: BrokerListeners,
     log_dirs: Vec<PathBuf>,
 ) -> anyhow::Result<BrokerConfig> {
-    let internal_name = reader
-        .text("inter.broker.listener.name")
-        .map(|name| name.to_ascii_uppercase());
-    let internal_at = match &internal_name {
-        Some(name) => Some(
-            listeners
-                .iter()
-                .position(|listener| listener.name == *name)
-                .with_context(|| format!("inter.broker.listener.name={name} is not among listeners"))?,
-        ),
-        None => listeners.iter().position(|listener| listener.name == INTERNAL),
-    };
-    let internal = internal_at.map(|at| listeners.remove(at));
-    ensure!(
-        !listeners.is_empty(),
-        "listeners has no client listener, such as PLAINTEXT://:9092"
-    );
-    let internal_listen = match &internal {
-        Some(internal) => internal.address.clone(),
-        None => {
-            let port = listeners[0]
-                .address
-                .port
-                .checked_add(INTERNAL_PORT_DISTANCE)
-                .with_context(|| {
-                    format!(
-                        "port {} leaves no room for an internal port {INTERNAL_PORT_DISTANCE} above it: \
-                     name one with inter.broker.listener.name",
-                        listeners[0].address.port
-                    )
-                })?;
-            HostPort::new("127.0.0.1", port)
-        }
-    };
+    let BrokerListeners {
+        clients: listeners,
+        inter_broker,
+        shared,
+    } = listeners;
     let mut advertised = parse_list(
         "advertised.listeners",
         reader.text("advertised.listeners").map_or("", |text| text),
@@ -298,25 +254,20 @@ fn broker(
     // A controller in the same process may have an address of its own.
     let controller_names = controller_listener_names(reader);
     advertised.retain(|listener| !controller_names.contains(&listener.name));
-    let internal_advertised = internal
-        .as_ref()
-        .and_then(|internal| {
-            let at = advertised
-                .iter()
-                .position(|listener| listener.name == internal.name)?;
-            Some(advertised.remove(at).address)
-        })
-        .unwrap_or_else(|| reachable(&internal_listen));
+    let named = advertised
+        .iter()
+        .find(|listener| listener.name == inter_broker.name);
+    let internal_advertised = reachable(&named.unwrap_or(&inter_broker).address);
     for listener in &advertised {
         ensure!(
-            listeners.iter().any(|own| own.name == listener.name),
+            listener.name == inter_broker.name || listeners.iter().any(|own| own.name == listener.name),
             "advertised.listeners names {}, which is not among listeners",
             listener.name
         );
     }
-    let configured = |listener: &Listener| {
+    let configured = |listener: &ListenerConfig| {
         let named = advertised.iter().find(|named| named.name == listener.name);
-        named.unwrap_or(listener).address.clone()
+        named.map_or(&listener.bind, |named| &named.address).clone()
     };
     let without_host = listeners
         .iter()
@@ -327,7 +278,7 @@ fn broker(
             listener: listener.name.clone(),
             host: address.host,
             port: address.port,
-            security_protocol: protocols.of_clients(&listener.name).name().to_owned(),
+            security_protocol: listener.security_protocol.name().to_owned(),
         }
     });
     let endpoints: Vec<Endpoint> = endpoints.collect();
@@ -337,11 +288,9 @@ fn broker(
         cluster_id: None,
         advertised: endpoints,
         listeners_without_host: without_host.map(|listener| listener.name.clone()).collect(),
-        listeners: listeners
-            .into_iter()
-            .map(|listener| client_listener(reader, listener, protocols))
-            .collect::<anyhow::Result<_>>()?,
-        internal_listen,
+        listeners,
+        internal_listen: inter_broker.address,
+        shared_listener: shared,
         internal_advertised,
         controllers: voters.to_vec(),
         log_dirs,
@@ -362,7 +311,7 @@ fn broker(
         auto_create_topics: reader.flag("auto.create.topics.enable")?,
         authorizer: authorizer(reader)?.map(Arc::new),
         metric_names_public: reader.flag("ottla.metrics.names.public")?,
-        node_tls: NodeTls::none(),
+        node_security: NodeSecurity::default(),
         max_partitions_described: reader.number("max.request.partition.size.limit")?,
         console: console(reader)?,
         batch_validation_header_only: reader.or_default("ottla.batch.validation")? == "header",
@@ -403,7 +352,7 @@ fn console(reader: &Reader<'_>) -> anyhow::Result<ConsoleSettings> {
     let access = reader.or_default("ottla.console.access")?;
     Ok(ConsoleSettings {
         access: ConsoleAccess::by_name(&access)
-            .with_context(|| format!("ottla.console.access={access}: there are off, read and full"))?,
+            .with_context(|| format!("ottla.console.access={access}: expected off, read or full"))?,
         hosts: reader.list("ottla.console.hosts"),
     })
 }
@@ -417,7 +366,7 @@ fn replica_selector(reader: &Reader<'_>) -> anyhow::Result<ReplicaSelector> {
         Some("LeaderSelector") => Ok(ReplicaSelector::Leader),
         Some("RackAwareReplicaSelector") => Ok(ReplicaSelector::RackAware),
         _ => bail!(
-            "{key}={class}: there are org.apache.kafka.common.replica.LeaderSelector and \
+            "{key}={class}: expected org.apache.kafka.common.replica.LeaderSelector or \
              org.apache.kafka.common.replica.RackAwareReplicaSelector"
         ),
     }
@@ -446,13 +395,13 @@ fn consumer_groups(reader: &Reader<'_>) -> anyhow::Result<ConsumerGroupSettings>
     let settings = ConsumerGroupSettings {
         assignors: list_items(&assignors)
             .into_iter()
-            .map(|name| AssignorKind::by_name(name).with_context(|| format!("there is no assignor {name}")))
+            .map(|name| AssignorKind::by_name(name).with_context(|| format!("unknown assignor {name}")))
             .collect::<anyhow::Result<_>>()?,
         session_timeout: reader.millis("group.consumer.session.timeout.ms")?,
         heartbeat_interval: reader.millis("group.consumer.heartbeat.interval.ms")?,
         max_size: reader.number("group.consumer.max.size")?,
         migration: MigrationPolicy::by_name(migration.trim())
-            .with_context(|| format!("there is no migration policy {migration}"))?,
+            .with_context(|| format!("unknown migration policy {migration}"))?,
     };
     for (kind, time) in [
         ("session.timeout.ms", settings.session_timeout),
@@ -507,7 +456,12 @@ mod tests {
     #[test]
     fn a_broker_s_listeners_are_told_apart() {
         let broker = node(&[]).expect("valid").broker.expect("broker role");
-        assert_eq!(broker.listeners.len(), 1);
+        let names: Vec<&str> = broker
+            .advertised
+            .iter()
+            .map(|endpoint| &*endpoint.listener)
+            .collect();
+        assert_eq!(names, ["PLAINTEXT", "INTERNAL"]);
         assert_eq!(broker.internal_listen, HostPort::new("127.0.0.1", 19092));
         assert_eq!(
             (broker.advertised[0].host.as_str(), broker.advertised[0].port),
@@ -590,16 +544,16 @@ mod tests {
             ("listener.name.internal.ssl.keystore.location", "/n.pem"),
             ("ssl.truststore.location", "/ca.pem"),
         ];
-        let with = |more: &[(&str, &str)]| node(&[&keys[..], more].concat()).map(|node| node.node_tls);
+        let with = |more: &[(&str, &str)]| node(&[&keys[..], more].concat()).map(|node| node.node_security);
         let map = ("listener.security.protocol.map", "INTERNAL:SSL");
         let step = |step: &str| {
-            let tls = with(&[map, ("ottla.internal.tls", step)]).expect("valid");
-            tls.expect("TLS").step
+            let security = with(&[map, ("ottla.internal.tls", step)]).expect("valid");
+            security.step.expect("a step")
         };
         with(&[]).expect_err("the listener has a key, and no protocol");
         let plain = ("listener.security.protocol.map", "INTERNAL:PLAINTEXT");
-        assert_eq!(with(&[plain]).expect("valid"), None);
-        assert_eq!(with(&[map]).expect("valid").expect("TLS").step, TlsStep::Require);
+        assert_eq!(with(&[plain]).expect("valid").brokers.tls, None);
+        assert_eq!(with(&[map]).expect("valid").step, None);
         assert_eq!([step("accept"), step("dial")], [TlsStep::Accept, TlsStep::Dial]);
         let contradiction = [
             ("security.inter.broker.protocol", "SSL"),
@@ -611,7 +565,7 @@ mod tests {
         let error = format!("{:#}", with(&contradiction).expect_err("SSL is not applied"));
         assert!(error.contains("would have no effect"), "{error}");
         let by_protocol = with(&[("security.inter.broker.protocol", "SSL")]).expect("valid");
-        assert!(by_protocol.is_some());
+        assert!(by_protocol.brokers.tls.is_some());
         for (key, value) in [
             ("listener.security.protocol.map", "INTERNAL:SASL_SSL"),
             ("ottla.internal.tls", "dial"),

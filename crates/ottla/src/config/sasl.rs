@@ -6,6 +6,7 @@ use anyhow::{Context, bail, ensure};
 use security::{
     Secret,
     jaas::LoginModule,
+    node::{NodeMechanism, listener_settings},
     sasl::{Mechanism, OAuthBearerSettings, SaslSettings},
 };
 
@@ -32,6 +33,22 @@ pub(super) fn sasl(reader: &Reader<'_>) -> anyhow::Result<SaslSettings> {
         failure_delay: reader.millis("connection.failed.authentication.delay.ms")?,
         mechanisms,
     })
+}
+
+/// Reads the SASL settings of `reader`'s listener as they apply to nodes, which log in only with passwords.
+pub(super) fn node_sasl(reader: &Reader<'_>) -> anyhow::Result<SaslSettings> {
+    let enabled = reader.list("sasl.enabled.mechanisms");
+    let mechanisms = enabled.iter().filter_map(|name| NodeMechanism::from_name(name));
+    let mechanisms: Vec<Mechanism> = mechanisms.map(Mechanism::from).collect();
+    let users = mechanisms
+        .contains(&Mechanism::Plain)
+        .then(|| plain_users(reader));
+    let failure_delay = reader.millis("connection.failed.authentication.delay.ms")?;
+    Ok(listener_settings(
+        mechanisms,
+        users.transpose()?.flatten(),
+        failure_delay,
+    ))
 }
 
 fn mechanisms(reader: &Reader<'_>) -> anyhow::Result<Vec<Mechanism>> {

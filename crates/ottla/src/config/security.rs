@@ -1,44 +1,32 @@
 //! The security settings of listeners, and the authorizer.
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use broker::config::{ListenerConfig, SecurityProtocol};
 use security::{
     Principal,
     acl::{Authorizer, WithoutAcl},
-    tls::{ClientAuth, NodeTlsSettings, TlsStep},
+    tls::TlsSettings,
 };
 
-use super::{listeners::Listener, listeners::ProtocolMap, reader::Reader, sasl::sasl, tls};
+use super::{listeners::Listener, reader::Reader, sasl::sasl, tls};
 
 /// The Java class name of the Kafka authorizer whose rules Ottla implements.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+/// Its predecessors from ZooKeeper mode, which apply the same rules.
+const OLDER_AUTHORIZERS: [&str; 2] = [
+    "kafka.security.authorizer.AclAuthorizer",
+    "kafka.security.auth.SimpleAclAuthorizer",
+];
 
 /// One client port, with the keys that its protocol needs.
 pub(super) fn client_listener(
     reader: &Reader<'_>,
     listener: Listener,
-    protocols: &ProtocolMap,
+    protocol: SecurityProtocol,
 ) -> anyhow::Result<ListenerConfig> {
     let Listener { name, address } = listener;
-    let protocol = protocols.of_clients(&name);
     let reader = reader.of_listener(&name);
-    let tls = if protocol.has_tls() {
-        // SASL clients are asked for a certificate only if the listener's own setting requires it.
-        let asks = if protocol.has_sasl() {
-            reader.own()
-        } else {
-            reader.of_listener(&name)
-        };
-        let client_auth = tls::client_auth(&asks)?;
-        let mut tls = tls::tls(&reader, client_auth).with_context(|| format!("listener {name}"))?;
-        if protocol.has_sasl() {
-            // A SASL client's principal comes from its login, not from its certificate.
-            "DEFAULT".clone_into(&mut tls.principal_rules);
-        }
-        Some(tls)
-    } else {
-        None
-    };
+    let tls = listener_tls(&reader, protocol).with_context(|| format!("listener {name}"))?;
     let sasl = if protocol.has_sasl() {
         Some(sasl(&reader).with_context(|| format!("listener {name}"))?)
     } else {
@@ -53,66 +41,22 @@ pub(super) fn client_listener(
     })
 }
 
-/// The certificates with which nodes authenticate each other, if this node's internal `listeners` use TLS.
-///
-/// A process with both roles has one certificate, so its listeners must agree.
-pub(super) fn node_tls(
+/// The TLS settings of `reader`'s listener, if its protocol has TLS.
+pub(super) fn listener_tls(
     reader: &Reader<'_>,
-    listeners: &[String],
-    protocols: &ProtocolMap,
-    node_id: protocol::BrokerId,
-    hosts: Vec<String>,
-) -> anyhow::Result<Option<NodeTlsSettings>> {
-    let step = "ottla.internal.tls";
-    let otherwise = reader.or_default("security.inter.broker.protocol")?;
-    let otherwise = SecurityProtocol::from_name(otherwise.trim()).unwrap_or(SecurityProtocol::Plaintext);
-    let mut found = None;
-    for name in listeners {
-        let protocol = protocols.of(name, otherwise);
-        // Kafka applies this key to the brokers' listener only. Here both internal listeners have the same protocol.
-        ensure!(
-            protocol != SecurityProtocol::Plaintext || otherwise == SecurityProtocol::Plaintext,
-            "security.inter.broker.protocol={} would have no effect, because listener.security.protocol.map makes the \
-             internal listener {name} PLAINTEXT. Map {name} to SSL, or remove the key",
-            otherwise.name()
-        );
-        let of_one = match protocol {
-            SecurityProtocol::Plaintext => None,
-            SecurityProtocol::Ssl => {
-                let reader = reader.of_listener(name);
-                Some(tls::tls(&reader, ClientAuth::Required).with_context(|| format!("listener {name}"))?)
-            }
-            SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => bail!(
-                "listener {name}: nodes authenticate each other with certificates, not passwords: its protocol can be PLAINTEXT \
-                 or SSL, not {}",
-                protocol.name()
-            ),
-        };
-        ensure!(
-            found.as_ref().is_none_or(|found| *found == of_one),
-            "the internal listeners {} of this node must have the same protocol, and the same keys",
-            listeners.join(" and ")
-        );
-        found = Some(of_one);
-    }
-    let Some(tls) = found.flatten() else {
-        ensure!(
-            reader.text(step).is_none(),
-            "{step} controls the internal listener's migration to TLS: map {} to SSL in listener.security.protocol.map",
-            listeners.join(" and ")
-        );
+    protocol: SecurityProtocol,
+) -> anyhow::Result<Option<TlsSettings>> {
+    if !protocol.has_tls() {
         return Ok(None);
-    };
-    Ok(Some(NodeTlsSettings {
-        tls,
-        node_id: node_id.get(),
-        hosts,
-        step: match reader.or_default(step)?.trim() {
-            "accept" => TlsStep::Accept,
-            "dial" => TlsStep::Dial,
-            _ => TlsStep::Require,
-        },
-    }))
+    }
+    if !protocol.has_sasl() {
+        return tls::tls(reader, tls::client_auth(reader)?).map(Some);
+    }
+    // SASL clients are asked for a certificate only if the listener's own setting requires it.
+    let mut tls = tls::tls(reader, tls::client_auth(&reader.own())?)?;
+    // A SASL client's principal comes from its login, not from its certificate.
+    "DEFAULT".clone_into(&mut tls.principal_rules);
+    Ok(Some(tls))
 }
 
 /// The authorizer's settings, or `None` if authorization is disabled.
@@ -122,7 +66,7 @@ pub(super) fn authorizer(reader: &Reader<'_>) -> anyhow::Result<Option<Authorize
         return Ok(None);
     };
     ensure!(
-        class == STANDARD_AUTHORIZER,
+        class == STANDARD_AUTHORIZER || OLDER_AUTHORIZERS.contains(&class),
         "{key}={class}: only {STANDARD_AUTHORIZER} can be used"
     );
     let names = reader.text("super.users").map_or("", String::as_str);
@@ -163,5 +107,9 @@ mod tests {
             WithoutAcl::Allow
         );
         read(&[class, ("super.users", "alice")]).expect_err("no kind");
+        for older in OLDER_AUTHORIZERS {
+            assert!(read(&[(class.0, older)]).expect("valid").is_some(), "{older}");
+        }
+        read(&[(class.0, "com.example.AclAuthorizer")]).expect_err("other rules");
     }
 }

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use broker::config::ConnectionLimits;
+use controller::first_credentials::FirstCredentials;
 use controller::{Controller, ControllerConfig, ControllerHandle, RaftSettings};
 use metadata::configs::{NodeDefaults, node_default};
 use metrics_exporter_prometheus::PrometheusHandle;
 use protocol::IncarnationId;
 use server::http::Readiness;
-use server::listener::{ConnectionGate, Http2Windows, PeerPolicy, Services, Tls};
+use server::listener::{NodeServices, PeerPolicy, Services, warn_of_exposure};
 use server::{http, listener};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use transport::NodeTls;
+use transport::NodeSecurity;
 
 use super::{auto_join, quorum_watch};
 use crate::config::{ControllerSettings, NodeConfig};
@@ -29,17 +29,18 @@ pub(super) struct RunningController {
 pub(super) async fn start(
     node: &NodeConfig,
     settings: &ControllerSettings,
-    tls: &NodeTls,
+    security: &NodeSecurity,
     incarnation: IncarnationId,
     metrics: PrometheusHandle,
     stop: CancellationToken,
 ) -> anyhow::Result<RunningController> {
     let socket = listener::bind(&settings.listen).await?;
     let address = socket.local_addr().context("the internal port has no address")?;
-    let audience = PeerPolicy::of_nodes(tls);
-    if !address.ip().is_loopback() && audience != PeerPolicy::Members {
-        tracing::warn!(%address, "the internal port is not authenticated: restrict access to this cluster's nodes, or give them certificates (docs/security.md)");
-    }
+    warn_of_exposure(&security.controllers, address);
+    // Read first, because the controller deletes the file once the cluster has metadata. It also reports a damaged file.
+    let first_users = FirstCredentials::load(&settings.log_dir)
+        .unwrap_or_default()
+        .by_user();
     let value = |key: &str| {
         node.properties
             .values
@@ -65,6 +66,11 @@ pub(super) async fn start(
             .iter()
             .map(|voter| (voter.id, voter.address.to_string()))
             .collect(),
+        bootstrap_servers: node
+            .known_controllers
+            .iter()
+            .map(|controller| controller.address.to_string())
+            .collect(),
         address: settings.advertised.to_string(),
         session_timeout: Duration::from_millis(number("broker.session.timeout.ms")?),
         rebalance_interval: if rebalance {
@@ -76,7 +82,7 @@ pub(super) async fn start(
         },
         defaults: NodeDefaults::new(node.properties.values.clone()),
         raft: RaftSettings::default(),
-        dialer: tls.dialer(),
+        dialer: security.dialer().to_controllers(),
     };
     let stopping = stop.clone();
     let handle = Controller::start(config, stop).await?;
@@ -108,17 +114,14 @@ pub(super) async fn start(
         tokio::spawn(async move { stopping.run_until_cancelled(joining).await });
     }
     tokio::spawn(quorum_watch::watch(&handle, node.voters.clone(), stopping));
-    let services = Services {
-        tls: Tls::of_nodes(tls),
-        audience,
+    let policy = PeerPolicy::new(security.controllers.clone(), node.authorizer.clone());
+    let services = Services::for_nodes(NodeServices {
         web: http::router(metrics.clone(), readiness, handle.routes()),
-        windows: Http2Windows::NODES,
-        kafka: None,
-    };
+        policy: policy.following(handle.images()).with_first_users(first_users),
+    });
     let stop_port = CancellationToken::new();
     tokio::spawn(http::keep_up(metrics.clone(), stop_port.clone()));
-    let gate = ConnectionGate::new(ConnectionLimits::default());
-    let port = tokio::spawn(listener::serve(socket, services, gate, stop_port.clone()));
+    let port = tokio::spawn(listener::serve(socket, services, stop_port.clone()));
     tracing::info!(%address, node = %node.node_id, "controller listening");
     Ok(RunningController {
         handle,

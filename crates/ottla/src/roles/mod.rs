@@ -5,17 +5,17 @@ mod auto_join;
 mod controller;
 mod descriptor_table;
 mod quorum_watch;
+mod started_line;
 
 use std::process::ExitCode;
 
 use anyhow::Context;
-use broker::config::BrokerConfig;
 use broker::lifecycle::Broker;
 use protocol::IncarnationId;
 use server::http;
 use server::listener::keep_certificate;
 use tokio_util::sync::CancellationToken;
-use transport::NodeTls;
+use transport::NodeSecurity;
 
 use crate::config::NodeConfig;
 
@@ -28,6 +28,12 @@ pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
             ""
         };
         tracing::warn!(key, "this Kafka configuration key has no effect in Ottla{hint}");
+    }
+    for ignored in &node.properties.ignored {
+        tracing::warn!("{} is ignored: {}", ignored.name, ignored.reason);
+    }
+    for notice in &node.properties.notices {
+        tracing::warn!("{notice}");
     }
     for variable in &node.properties.strange_variables {
         tracing::warn!(variable, "this environment variable matches no configuration key");
@@ -55,15 +61,13 @@ async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {
     let ending = cli::signals::watch()?;
     let incarnation = IncarnationId::random();
 
-    let node_tls = match &node.node_tls {
-        Some(settings) => {
-            NodeTls::new(settings).context("the certificates of the internal port cannot be used")?
-        }
-        None => NodeTls::none(),
-    };
-    if let Some(credentials) = node_tls.credentials() {
-        let kept = keep_certificate("internal".into(), credentials, CancellationToken::new());
-        tokio::spawn(kept);
+    let security = NodeSecurity::load(&node.node_security)?;
+    for (name, certificate) in security.certificates() {
+        tokio::spawn(keep_certificate(
+            name.into(),
+            certificate,
+            CancellationToken::new(),
+        ));
     }
     let controller_stop = CancellationToken::new();
     let running_controller = match &node.controller {
@@ -71,7 +75,7 @@ async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {
             controller::start(
                 &node,
                 settings,
-                &node_tls,
+                &security,
                 incarnation,
                 metrics.clone(),
                 controller_stop.clone(),
@@ -82,10 +86,13 @@ async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {
     };
     let mut result = Ok(());
     if let Some(config) = node.broker {
-        let config = BrokerConfig { node_tls, ..config };
+        let config = config.with_node_security(security);
         let broker = Broker::start(config, incarnation, metrics).await?;
         for (listener, address) in broker.client_addresses() {
             tracing::info!(listener, %address, "listening for clients");
+        }
+        if node.properties.auto_format.is_some() {
+            started_line::print_when_ready(&broker, node.node_id.get());
         }
         let failed = async {
             match &running_controller {

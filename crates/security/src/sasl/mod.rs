@@ -15,6 +15,7 @@ mod token;
 
 pub use exchange::{Finding, PasswordCheck, Question};
 pub use login::{Framing, Login, Message, Session, Step, VersionsAsked};
+pub use plain::PlainMessage;
 pub use reason::Reason;
 pub use settings::{Mechanism, OAuthBearerSettings, SaslSettings};
 pub use token::{InvalidKeys, KeySet, Token, TokenError, verify as verify_token};

@@ -5,21 +5,25 @@ use crate::Secret;
 
 /// `[authzid]\0user\0password`.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct PlainMessage {
-    pub(super) user: String,
-    pub(super) password: Secret,
+pub struct PlainMessage {
+    /// The claimed user name.
+    pub user: String,
+    /// The password to verify.
+    pub password: Secret,
 }
 
 impl PlainMessage {
     /// Parses the message. Errors never include its content.
-    pub(super) fn read(bytes: &[u8]) -> Result<Self, Reason> {
-        let text = str::from_utf8(bytes).map_err(|_| Reason::Malformed("a PLAIN message is UTF-8"))?;
+    pub fn read(bytes: &[u8]) -> Result<Self, Reason> {
+        let text = str::from_utf8(bytes).map_err(|_| Reason::Malformed("a PLAIN message must be UTF-8"))?;
         let parts: Vec<&str> = text.splitn(4, '\0').collect();
         let &[acts_for, user, password] = &parts[..] else {
-            return Err(Reason::Malformed("a PLAIN message has three parts"));
+            return Err(Reason::Malformed("a PLAIN message must have three parts"));
         };
         if user.is_empty() || password.is_empty() {
-            return Err(Reason::Malformed("a PLAIN message names a user and a password"));
+            return Err(Reason::Malformed(
+                "a PLAIN message must have a user name and a password",
+            ));
         }
         if !acts_for.is_empty() && acts_for != user {
             return Err(Reason::OtherUser);

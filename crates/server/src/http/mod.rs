@@ -101,7 +101,7 @@ async fn not_found(headers: HeaderMap) -> Response {
     }
     (
         StatusCode::NOT_FOUND,
-        "not found: there is /metrics, /livez, /readyz\n",
+        "not found: the available paths are /metrics, /livez and /readyz\n",
     )
         .into_response()
 }

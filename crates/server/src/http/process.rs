@@ -34,7 +34,7 @@ pub(super) fn render() -> String {
     family(
         "ottla_process_start_time_seconds",
         "gauge",
-        "When the process started, since 1970",
+        "Process start time in seconds since the Unix epoch",
         STARTED
             .duration_since(UNIX_EPOCH)
             .ok()
@@ -43,7 +43,7 @@ pub(super) fn render() -> String {
     family(
         "ottla_process_cpu_seconds_total",
         "counter",
-        "Processor time, user and system",
+        "User and system CPU time",
         Some(cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9),
     );
     family(

@@ -21,7 +21,7 @@ pub fn recorder() -> PrometheusRecorder {
     super::process::note_start();
     PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix(String::from("_seconds")), &SECONDS)
-        .expect("the table of bounds is not empty")
+        .expect("the bucket list is not empty")
         .build_recorder()
 }
 

@@ -24,8 +24,10 @@ pub struct BindError {
 
 fn hint(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::AddrInUse => " (is another broker running here? `listeners` names the port)",
-        io::ErrorKind::PermissionDenied => " (ports below 1024 need a privilege)",
+        io::ErrorKind::AddrInUse => {
+            " (is another broker running on this machine? The port is set in `listeners`)"
+        }
+        io::ErrorKind::PermissionDenied => " (ports below 1024 need root or CAP_NET_BIND_SERVICE)",
         _ => "",
     }
 }
@@ -45,7 +47,10 @@ pub async fn bind(address: &HostPort) -> Result<TcpListener, BindError> {
         }
     }
     let resolved = lookup_host(address.to_bind()).await.map_err(failed)?;
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
+    let mut last = io::Error::new(
+        io::ErrorKind::NotFound,
+        "the host name does not resolve to an address",
+    );
     for candidate in resolved {
         match bind_one(candidate) {
             Ok(listener) => return Ok(listener),

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use protocol::BrokerId;
 use security::quota::Windows;
 use storage::fs::descriptors::room_for_clients;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use metadata::ClusterImage;
@@ -48,21 +49,27 @@ pub trait ImageSource: std::fmt::Debug + Send + Sync + 'static {
 const RUNTIME_LIMIT_ADVICE: &str = "if this limit was set at runtime and keeps administrators out, restart one broker with \
      `--set ottla.dynamic.connection.limits.enable=false` and correct it through that broker";
 
+impl ImageSource for watch::Receiver<Arc<ClusterImage>> {
+    fn current(&self) -> Arc<ClusterImage> {
+        Arc::clone(&self.borrow())
+    }
+}
+
 /// Why a connection is closed as soon as it was accepted.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub(super) enum Refused {
     #[error("max.connections={0} are open; {RUNTIME_LIMIT_ADVICE}")]
     Total(usize),
-    #[error("max.connections.per.ip={0} are open from this address; {RUNTIME_LIMIT_ADVICE}")]
+    #[error("this address has reached max.connections.per.ip={0}; {RUNTIME_LIMIT_ADVICE}")]
     PerAddress(usize),
-    #[error("max.connections={0} are open at this listener")]
+    #[error("this listener has reached max.connections={0}")]
     Listener(usize),
     #[error(
-        "{open} are open, and the logs need the other file descriptors: raise the limit (ulimit -n, LimitNOFILE=), or \
-         lower max.connections"
+        "{open} connections are open, and the remaining file descriptors are reserved for logs. Raise the limit \
+         (ulimit -n, LimitNOFILE=), or lower max.connections"
     )]
     Descriptors { open: usize },
-    #[error("more than connection_creation_rate={0} a second come from this address; {RUNTIME_LIMIT_ADVICE}")]
+    #[error("this address exceeds connection_creation_rate={0} per second; {RUNTIME_LIMIT_ADVICE}")]
     TooFast(f64),
 }
 

@@ -1,13 +1,17 @@
 //! Serves Kafka, gRPC and HTTP on one port. The protocol is detected from a connection's first bytes, after the
 //! handshake if it uses TLS.
 //!
-//! The same server runs a broker's client port, a broker's internal port and a controller's port. They differ only in
-//! the services that are mounted.
+//! A port has services for clients, for nodes, or both. The inter-broker listener usually has both. Its connections are
+//! then told apart by `routing`, and `admission` keeps the clients' limits away from nodes.
 
+mod admission;
 mod bind;
 mod gate;
+mod node_login;
+mod overflow;
 mod peer;
-pub mod peer_policy;
+mod peer_policy;
+mod routing;
 mod sniff;
 mod sniffed;
 pub mod stall;
@@ -31,11 +35,17 @@ use tracing::{debug, warn};
 pub use bind::{BindError, bind};
 pub use gate::{ConnectionGate, ConnectionLimits, ImageSource};
 pub use peer::Peer;
-pub use peer_policy::PeerPolicy;
+pub use peer_policy::{PeerPolicy, warn_of_exposure};
+pub use routing::HELLO_HEADER;
 pub use sniffed::{Connection, Rewound, SniffedStream};
 pub use tls::{Tls, keep_certificate};
 pub use web::Http2Windows;
 
+use admission::{Admission, NotAClient};
+use node_login::LoginError;
+use overflow::Overflow;
+use peer_policy::Denial;
+use routing::ConnectionRouter;
 use sniff::Protocol;
 
 use crate::log_limiter::LogRateLimiter;
@@ -45,6 +55,8 @@ use crate::metric_names;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long connections may take to close after shutdown begins.
 const DRAIN: Duration = Duration::from_secs(2);
+const PLAINTEXT_ON_TLS: &str = "closed the connection of a PLAINTEXT client on a TLS port; its security.protocol \
+ must be SSL or SASL_SSL";
 
 /// Serves connections that speak Kafka's protocol.
 pub trait KafkaService: Send + Sync + 'static {
@@ -53,40 +65,68 @@ pub trait KafkaService: Send + Sync + 'static {
 }
 
 /// What a port serves.
-#[derive(Clone)]
+#[derive(Debug)]
 pub struct Services {
     /// Whether it has TLS.
     pub tls: Tls,
-    /// The peers that the port serves.
-    pub audience: PeerPolicy,
-    /// HTTP/1, HTTP/2 and gRPC.
-    pub web: Router,
-    /// Flow control for HTTP/2.
-    pub windows: Http2Windows,
-    /// Kafka, where the port has it.
-    pub kafka: Option<Arc<dyn KafkaService>>,
+    /// The services for clients, if the port has any.
+    pub clients: Option<ClientServices>,
+    /// The services for the cluster's nodes, if the port has any.
+    pub nodes: Option<NodeServices>,
 }
 
-impl std::fmt::Debug for Services {
+/// A port's services for clients.
+pub struct ClientServices {
+    /// HTTP/1, HTTP/2 and gRPC.
+    pub web: Router,
+    /// Kafka's protocol.
+    pub kafka: Arc<dyn KafkaService>,
+    /// The connection limits.
+    pub gate: ConnectionGate,
+    /// Whether clients need a certificate (`ssl.client.auth=required`).
+    pub requires_certificate: bool,
+    /// Disconnects the clients. Nodes stay connected until the port stops.
+    pub stop: CancellationToken,
+    /// Tracks the open client connections.
+    pub connections: TaskTracker,
+}
+
+/// A port's services for the cluster's nodes.
+#[derive(Debug)]
+pub struct NodeServices {
+    /// gRPC, health checks and metrics.
+    pub web: Router,
+    /// Who may call them.
+    pub policy: PeerPolicy,
+}
+
+impl Services {
+    /// A port that serves only nodes.
+    pub fn for_nodes(nodes: NodeServices) -> Self {
+        Self {
+            tls: Tls::of_nodes(&nodes.policy.listener),
+            clients: None,
+            nodes: Some(nodes),
+        }
+    }
+}
+
+impl std::fmt::Debug for ClientServices {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Services")
-            .field("tls", &self.tls)
-            .field("audience", &self.audience)
-            .field("windows", &self.windows)
-            .field("kafka", &self.kafka.is_some())
-            .finish_non_exhaustive()
+        f.debug_struct("ClientServices").finish_non_exhaustive()
     }
 }
 
 /// Accepts and serves connections until `stop`, then waits a limited time for open ones to close.
-pub async fn serve(listener: TcpListener, services: Services, gate: ConnectionGate, stop: CancellationToken) {
+pub async fn serve(listener: TcpListener, services: Services, stop: CancellationToken) {
     let port = Arc::new(Port {
         services,
-        gate,
+        overflow: Overflow::default(),
         stop: stop.clone(),
         cut: CancellationToken::new(),
         refusals: LogRateLimiter::new(),
         strangers: LogRateLimiter::new(),
+        denials: LogRateLimiter::new(),
     });
     let connections = TaskTracker::new();
     loop {
@@ -101,7 +141,10 @@ pub async fn serve(listener: TcpListener, services: Services, gate: ConnectionGa
                 // Report an IPv4 client of a dual-stack socket by its IPv4 address.
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                 let (port, cut) = (Arc::clone(&port), port.cut.clone());
-                let pace = port.gate.pace();
+                let pace = match (&port.services.clients, &port.services.nodes) {
+                    (Some(clients), None) => clients.gate.pace(),
+                    _ => Duration::ZERO,
+                };
                 connections.spawn(cut.run_until_cancelled_owned(port.connection(stream, peer)));
                 if !pace.is_zero() {
                     // New connections wait in the kernel's backlog until the rate limit allows them.
@@ -134,7 +177,7 @@ pub async fn serve(listener: TcpListener, services: Services, gate: ConnectionGa
 
 struct Port {
     services: Services,
-    gate: ConnectionGate,
+    overflow: Overflow,
     stop: CancellationToken,
     /// Cancelled when the drain timeout has expired.
     cut: CancellationToken,
@@ -142,59 +185,107 @@ struct Port {
     refusals: LogRateLimiter,
     /// Limits log lines about clients that use the wrong protocol.
     strangers: LogRateLimiter,
+    /// Limits log lines about callers that are not nodes.
+    denials: LogRateLimiter,
 }
 
 impl Port {
-    async fn connection(self: Arc<Self>, stream: TcpStream, peer: SocketAddr) {
-        let place = match self.gate.admit(peer.ip()) {
-            Ok(place) => place,
-            Err(refused) => {
-                if let Some(turn) = self.refusals.may_log() {
-                    warn!(%peer, %refused, "connection refused{turn}");
-                }
-                return;
-            }
-        };
+    async fn connection(self: Arc<Self>, stream: TcpStream, address: SocketAddr) {
+        match Admission::new(&self.services, &self.overflow, address.ip()) {
+            Ok((admission, expired)) => tokio::select! {
+                () = self.serve_admitted(stream, address, admission) => {}
+                () = expired => {}
+            },
+            Err(reason) => self.log_rejected_client(address, &reason),
+        }
+    }
+
+    async fn serve_admitted(
+        self: &Arc<Self>,
+        stream: TcpStream,
+        address: SocketAddr,
+        admission: Arc<Admission>,
+    ) {
         if let Err(error) = stream.set_nodelay(true) {
-            debug!(%peer, %error, "connection broke");
+            debug!(peer = %address, %error, "connection broke");
             return;
         }
         let opened = tokio::select! {
             () = self.stop.cancelled() => return,
-            opened = self.open(stream, peer) => opened,
+            () = admission.clients_stopped(&self.services) => return,
+            opened = self.open(stream, address) => opened,
         };
         // A peer that sends nothing, or an unsupported protocol, gets no response.
-        let Some((protocol, stream, peer)) = opened else {
+        let Some((protocol, mut stream, peer)) = opened else {
             return;
         };
-        match (protocol, &self.services.kafka) {
-            (Protocol::Http, _) => {
-                let idle = self.gate.limits().idle;
-                web::serve_connection(stream, peer, &self.services, idle, self.stop.clone()).await;
+        let login = match (protocol, &self.services.nodes) {
+            (Protocol::Http, _) => None,
+            (Protocol::NodeLogin, Some(nodes)) => {
+                let login = node_login::accept(&mut stream, &nodes.policy, &peer);
+                match timeout(tls::HANDSHAKE, login).await {
+                    Ok(Ok(login)) => login,
+                    Ok(Err(LoginError::Io(_))) | Err(_) => {
+                        return debug!(peer = %address, "a node's login was cut off");
+                    }
+                    Ok(Err(error)) => {
+                        return self.complain(address, &format!("a node's login failed: {error}"));
+                    }
+                }
             }
-            (Protocol::Kafka, Some(kafka)) => {
-                let _counted = Counted::new();
-                kafka.serve(stream, peer, self.stop.clone()).await;
+            (Protocol::NodeLogin, None) => {
+                return self.complain(
+                    address,
+                    "a node connected to a client listener; check inter.broker.listener.name",
+                );
             }
-            (Protocol::Kafka, None) => self.complain(
-                peer.address,
-                "this port serves nodes of the cluster; closed a connection that speaks neither gRPC nor HTTP",
-            ),
-            (Protocol::Tls, _) => self.complain(peer.address, "closed a connection that has TLS within TLS"),
-        }
-        drop(place);
+            (Protocol::Kafka, _) => return self.serve_kafka(stream, peer, &admission).await,
+            (Protocol::Tls, _) => {
+                return self.complain(address, "closed a connection that has TLS within TLS");
+            }
+        };
+        let router = ConnectionRouter::new(Arc::clone(self), peer, login, admission);
+        web::serve_connection(stream, router, self).await;
     }
-}
 
-impl Port {
+    async fn serve_kafka(&self, stream: SniffedStream, peer: Peer, admission: &Admission) {
+        match admission.client(&self.services, &peer) {
+            Ok(clients) => {
+                admission.pace(&self.services).await;
+                let _counted = Counted::new();
+                clients.kafka.serve(stream, peer, clients.stop.clone()).await;
+            }
+            Err(reason) => self.log_rejected_client(peer.address, &reason),
+        }
+    }
+
+    fn log_rejected_client(&self, peer: SocketAddr, reason: &NotAClient) {
+        match reason {
+            NotAClient::Stopping => {}
+            NotAClient::Denied(Denial::NoTls) => self.complain(peer, PLAINTEXT_ON_TLS),
+            refused => {
+                if let Some(turn) = self.refusals.may_log() {
+                    warn!(%peer, %refused, "connection refused{turn}");
+                }
+            }
+        }
+    }
+
+    /// `connections.max.idle.ms`.
+    fn idle(&self) -> Duration {
+        let clients = self.services.clients.as_ref();
+        clients.map_or(ConnectionLimits::default().idle, |clients| {
+            clients.gate.limits().idle
+        })
+    }
+
     /// Detects a connection's protocol, after the TLS handshake if there is one. Returns `None` if the connection
     /// closed, timed out, or does not match the port's TLS setting.
     async fn open(&self, stream: TcpStream, address: SocketAddr) -> Option<(Protocol, SniffedStream, Peer)> {
-        let idle = self.gate.limits().idle;
+        let idle = self.idle();
         let (tls, patience) = match &self.services.tls {
             Tls::Never => (None, idle),
-            Tls::Always(tls) => (Some(tls), idle.min(tls::HANDSHAKE)),
-            Tls::Either(tls) => (Some(tls), idle),
+            Tls::Always(tls) | Tls::Either(tls) => (Some(tls), idle.min(tls::HANDSHAKE)),
         };
         let (protocol, stream) = timeout(patience, read_first(stream)).await.ok()??;
         let tls = match (protocol, tls) {
@@ -202,22 +293,22 @@ impl Port {
             (Protocol::Tls, None) => {
                 self.complain(
                     address,
-                    "a TLS client on a PLAINTEXT port; closed: its security.protocol must be PLAINTEXT or SASL_PLAINTEXT",
+                    "closed the connection of a TLS client on a PLAINTEXT port; its security.protocol must be \
+                     PLAINTEXT or SASL_PLAINTEXT",
                 );
                 return None;
             }
             (_, Some(_)) if matches!(self.services.tls, Tls::Always(_)) => {
-                self.complain(
-                    address,
-                    "a PLAINTEXT client on a TLS port; closed: its security.protocol must be SSL or SASL_SSL",
-                );
+                self.complain(address, PLAINTEXT_ON_TLS);
                 return None;
             }
             _ => return Some((protocol, stream.into_plain(), Peer::plain(address))),
         };
+        let nodes = self.services.nodes.as_ref();
+        let has_node_certificates = nodes.is_some_and(|nodes| nodes.policy.listener.has_node_certificate());
         let shaken = timeout(
             idle.min(tls::HANDSHAKE),
-            tls::accept(tls, self.services.audience, stream, address),
+            tls::accept(tls, has_node_certificates, stream, address),
         )
         .await;
         let (stream, peer) = match shaken {
@@ -229,7 +320,7 @@ impl Port {
                 return None;
             }
             Err(_) => {
-                debug!(peer = %address, "a TLS handshake took too long");
+                debug!(peer = %address, "a TLS handshake timed out");
                 return None;
             }
         };

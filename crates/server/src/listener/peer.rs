@@ -17,6 +17,11 @@ pub struct Peer {
 }
 
 impl Peer {
+    /// Whether the peer presented a certificate.
+    pub(super) fn has_certificate(&self) -> bool {
+        matches!(self.membership, Membership::Guest | Membership::Node(_))
+    }
+
     /// A plaintext peer.
     pub(super) fn plain(address: SocketAddr) -> Self {
         Self {

@@ -1,153 +1,347 @@
-//! Restricts which peers a port serves.
+//! Decides who may call the node services of a listener.
+//!
+//! | Authentication | A node is |
+//! |---|---|
+//! | none | anyone |
+//! | node certificates | the holder of a certificate with a node URI |
+//! | client certificates, SASL | an authenticated principal with ClusterAction on the cluster |
 
-use std::sync::OnceLock;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Instant;
 
 use axum::body::Body;
-use axum::http::{Response, StatusCode};
+use axum::http::{HeaderValue, Response, StatusCode, header};
 use axum::response::IntoResponse;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use metadata::ClusterImage;
+use security::acl::{Authorizer, CLUSTER, Client, Operation, Resource, ResourceType};
+use security::node::NodeUsers;
+use security::sasl::PasswordCheck;
+use security::scram::ScramCredentials;
+use security::{Principal, Secret};
+use tokio::sync::Semaphore;
 use tonic::Status;
-use transport::{Membership, NodeTls};
+use transport::{Membership, NodeAuthentication, NodeListener};
 
-use crate::metric_names;
+use super::{ImageSource, Peer};
+use crate::login_failures::LoginFailures;
 
-/// The peers that a port serves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PeerPolicy {
-    /// Clients. Each request is authorized separately.
-    Clients,
-    /// Cluster nodes, and anyone else who can reach the port.
-    Nodes,
-    /// Cluster nodes that present a certificate signed by the cluster's CA.
-    Members,
+/// The access rules of a listener's node services.
+#[derive(Debug)]
+pub struct PeerPolicy {
+    pub(super) listener: NodeListener,
+    authorizer: Option<Arc<Authorizer>>,
+    images: Option<Box<dyn ImageSource>>,
+    first_users: ScramCredentials,
+    failures: LoginFailures,
+    /// Lets a flood of logins occupy only one core with password hashing.
+    hashing: Arc<Semaphore>,
+}
+
+/// Why a peer may not call the node services.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Denial {
+    #[error("this listener requires TLS: set security.protocol to SSL or SASL_SSL")]
+    NoTls,
+    #[error("this port requires a node certificate from the cluster's CA")]
+    NoNodeCertificate,
+    #[error("this listener requires a client certificate")]
+    NoCertificate,
+    #[error("this listener requires a SASL login")]
+    NoLogin,
+    #[error(
+        "{0} is not allowed ClusterAction on the cluster: add the nodes' principals to super.users on every node"
+    )]
+    NoClusterAction(Principal),
+}
+
+impl Denial {
+    /// Never FAILED_PRECONDITION: a controller that receives that code considers the probed node dead.
+    pub(super) fn into_response(self, is_grpc: bool) -> Response<Body> {
+        let text = self.to_string();
+        match (is_grpc, self) {
+            (true, Self::NoClusterAction(_)) => Status::permission_denied(text).into_http(),
+            (true, _) => Status::unauthenticated(text).into_http(),
+            (false, Self::NoClusterAction(_)) => (StatusCode::FORBIDDEN, text + "\n").into_response(),
+            (false, Self::NoLogin) => {
+                let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"ottla\"")];
+                (StatusCode::UNAUTHORIZED, challenge, text + "\n").into_response()
+            }
+            (false, _) => (StatusCode::UNAUTHORIZED, text + "\n").into_response(),
+        }
+    }
 }
 
 impl PeerPolicy {
-    /// Returns the policy for a node's internal port.
-    pub fn of_nodes(tls: &NodeTls) -> Self {
-        if tls.is_required() {
-            Self::Members
-        } else {
-            Self::Nodes
-        }
-    }
-}
-
-/// Applies a port's peer policy to the requests of one connection.
-#[derive(Debug)]
-pub(super) struct PeerFilter {
-    audience: PeerPolicy,
-    peer: Membership,
-    /// Counts the connection in a metric if a node uses it without TLS.
-    plain: OnceLock<PlainConnection>,
-}
-
-impl PeerFilter {
-    pub(super) fn new(audience: PeerPolicy, peer: Membership) -> Self {
+    /// The policy of a node that has no metadata.
+    pub fn new(listener: NodeListener, authorizer: Option<Arc<Authorizer>>) -> Self {
         Self {
-            audience,
-            peer,
-            plain: OnceLock::new(),
+            listener,
+            authorizer,
+            images: None,
+            first_users: ScramCredentials::new(),
+            failures: LoginFailures::default(),
+            hashing: Arc::new(Semaphore::new(1)),
         }
     }
 
-    /// Returns the rejection to send if the peer may not request `path`.
-    pub(super) fn refuse(&self, path: &str) -> Option<Response<Body>> {
-        // Orchestrators must always be able to probe a node's health.
-        if self.audience == PeerPolicy::Clients || ["/livez", "/readyz"].contains(&path) {
-            return None;
+    /// Takes users and ACLs from the cluster's metadata.
+    #[must_use]
+    pub fn following(mut self, images: impl ImageSource) -> Self {
+        self.images = Some(Box::new(images));
+        self
+    }
+
+    /// Accepts these users until the cluster's metadata exists.
+    #[must_use]
+    pub fn with_first_users(self, first_users: ScramCredentials) -> Self {
+        Self { first_users, ..self }
+    }
+
+    /// Whether `peer` may call the node services. `login` is its SASL principal.
+    pub(super) fn check_node(&self, peer: &Peer, login: Option<&Principal>) -> Result<(), Denial> {
+        if let NodeAuthentication::NodeCertificate = self.listener.authentication {
+            return match peer.membership {
+                Membership::Node(_) => Ok(()),
+                _ => Err(Denial::NoNodeCertificate),
+            };
         }
-        let is_page = path == "/metrics";
-        if self.peer == Membership::Plain && !is_page {
-            self.plain.get_or_init(PlainConnection::new);
-        }
-        match (self.audience, self.peer) {
-            (PeerPolicy::Members, Membership::Guest) if is_page => None,
-            (PeerPolicy::Members, Membership::Node(_)) | (PeerPolicy::Clients | PeerPolicy::Nodes, _) => None,
-            (PeerPolicy::Members, _) if is_page => {
-                let answer = "this port shows its metrics to holders of a certificate of the cluster's CA\n";
-                Some((StatusCode::UNAUTHORIZED, answer).into_response())
+        match self.authenticate(peer, login)? {
+            Some(principal) if !self.has_cluster_action(principal, peer.address) => {
+                Err(Denial::NoClusterAction(principal.clone()))
             }
-            // Not FAILED_PRECONDITION: a controller that receives that code considers the probed node dead.
-            (PeerPolicy::Members, _) => {
-                let status = Status::unauthenticated(
-                    "this port serves nodes that have shown a certificate of the cluster's CA",
-                );
-                Some(status.into_http())
-            }
+            _ => Ok(()),
         }
+    }
+
+    /// The principal of `peer`, or `None` if the listener does not authenticate. This suffices for `/metrics`.
+    pub(super) fn authenticate<'a>(
+        &self,
+        peer: &'a Peer,
+        login: Option<&'a Principal>,
+    ) -> Result<Option<&'a Principal>, Denial> {
+        match &self.listener.authentication {
+            NodeAuthentication::Migrating => Ok(None),
+            _ if self.lacks_tls(peer) => Err(Denial::NoTls),
+            NodeAuthentication::None => Ok(None),
+            NodeAuthentication::Sasl(_) => login.map(Some).ok_or(Denial::NoLogin),
+            _ if peer.has_certificate() => Ok(Some(&peer.principal)),
+            _ => Err(Denial::NoCertificate),
+        }
+    }
+
+    /// Whether the connection is plaintext on a TLS listener, which accepts that for health checks.
+    pub(super) fn lacks_tls(&self, peer: &Peer) -> bool {
+        self.listener.tls.is_some() && peer.membership == Membership::Plain
+    }
+
+    fn has_cluster_action(&self, principal: &Principal, address: SocketAddr) -> bool {
+        let Some(authorizer) = &self.authorizer else {
+            return true;
+        };
+        let own_login = self.users().and_then(|users| users.own_login(principal));
+        if authorizer.super_users.contains(principal) || own_login.is_some_and(|login| login.is_generated) {
+            return true;
+        }
+        let Some(image) = self.image() else {
+            // The ACLs arrive over these connections. Until then, a node trusts only its own principal.
+            return own_login.is_some() || self.is_own_certificate(principal);
+        };
+        let client = Client {
+            principal,
+            address: address.ip(),
+        };
+        let cluster = Resource {
+            resource_type: ResourceType::Cluster,
+            name: CLUSTER,
+        };
+        let decision = authorizer.decide(&image.acls, client, Operation::ClusterAction, cluster);
+        decision.is_allowed()
+    }
+
+    fn is_own_certificate(&self, principal: &Principal) -> bool {
+        let tls = self.listener.tls.as_ref().filter(|_| self.users().is_none());
+        tls.and_then(|tls| tls.principal(&tls.certificate())).as_ref() == Some(principal)
+    }
+
+    /// The cluster's metadata, once there is any.
+    fn image(&self) -> Option<Arc<ClusterImage>> {
+        let image = self.images.as_ref().map(|images| images.current());
+        image.filter(|image| image.cluster_id.is_some())
+    }
+
+    /// The listener's users, if it uses SASL.
+    pub(super) fn users(&self) -> Option<&Arc<NodeUsers>> {
+        match &self.listener.authentication {
+            NodeAuthentication::Sasl(users) => Some(users),
+            _ => None,
+        }
+    }
+
+    pub(super) fn cluster_users(&self) -> ScramCredentials {
+        let stored = self.image().map(|image| image.scram_credentials.clone());
+        stored.unwrap_or_else(|| self.first_users.clone())
+    }
+
+    /// Runs a password check on a blocking thread.
+    pub(super) async fn hash(&self, check: impl FnOnce(&ScramCredentials) -> bool + Send + 'static) -> bool {
+        let turn = Arc::clone(&self.hashing).acquire_owned().await;
+        let cluster = self.cluster_users();
+        let checked = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            check(&cluster)
+        });
+        checked.await.unwrap_or(false)
+    }
+
+    /// Delays the response to a failed login, to slow down guessing.
+    pub(super) async fn delay_failure(&self, users: &NodeUsers, address: IpAddr) {
+        let delay = users.settings().failure_delay;
+        tokio::time::sleep(self.failures.note(address, delay, Instant::now())).await;
+    }
+
+    /// The principal of a request with Basic authorization, as monitoring systems and tools send it.
+    pub(super) async fn basic_login(
+        &self,
+        peer: &Peer,
+        authorization: Option<&HeaderValue>,
+    ) -> Option<Principal> {
+        let users = self.users().filter(|_| !self.lacks_tls(peer))?;
+        let (user, password) = parse_basic(authorization?)?;
+        let (principal, checking) = (Principal::user(&user), Arc::clone(users));
+        let check = move |cluster: &ScramCredentials| {
+            checking
+                .settings()
+                .check_basic_password(cluster, &user, &password)
+                == PasswordCheck::Right
+        };
+        if self.hash(check).await {
+            return Some(principal);
+        }
+        self.delay_failure(users, peer.address.ip()).await;
+        None
     }
 }
 
-/// Counts a connection while it lives.
-#[derive(Debug)]
-struct PlainConnection;
-
-impl PlainConnection {
-    fn new() -> Self {
-        metrics::gauge!(metric_names::PLAIN_NODE_CONNECTIONS).increment(1);
-        Self
-    }
+fn parse_basic(authorization: &HeaderValue) -> Option<(String, Secret)> {
+    let (scheme, encoded) = authorization.to_str().ok()?.split_once(' ')?;
+    let text = String::from_utf8(BASE64.decode(encoded.trim()).ok()?).ok()?;
+    let (user, password) = text.split_once(':')?;
+    // HMAC ignores trailing NULs.
+    let is_valid = scheme.eq_ignore_ascii_case("basic") && !password.is_empty() && !text.contains('\0');
+    is_valid.then(|| (user.to_owned(), Secret::new(password)))
 }
 
-impl Drop for PlainConnection {
-    fn drop(&mut self) {
-        metrics::gauge!(metric_names::PLAIN_NODE_CONNECTIONS).decrement(1);
+/// Warns if the node services at `address` are open to other machines.
+pub fn warn_of_exposure(listener: &NodeListener, address: SocketAddr) {
+    if !listener.is_authenticated() && !address.ip().is_loopback() {
+        tracing::warn!(
+            %address,
+            "the internal port is unauthenticated and reachable from other machines: keep it behind a firewall, or give the nodes certificates or SASL logins (docs/security.md)"
+        );
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use protocol::BrokerId;
+    use std::time::Duration;
+
+    use protocol::{BrokerId, ClusterId};
+    use security::acl::WithoutAcl;
+    use security::node::{NodeLogin, listener_settings};
 
     use super::*;
 
-    #[test]
-    fn members_alone_are_served_where_that_is_asked_for() {
-        let node = Membership::Node(BrokerId(1));
-        let pages = ["/livez", "/readyz"];
-        for (audience, peer, path, served) in [
-            (PeerPolicy::Members, node, "/ottla.v1.Raft/Vote", true),
-            (PeerPolicy::Members, node, "/metrics", true),
-            (PeerPolicy::Members, Membership::Guest, "/metrics", true),
-            (
-                PeerPolicy::Members,
-                Membership::Guest,
-                "/ottla.v1.Raft/Vote",
-                false,
-            ),
-            (PeerPolicy::Members, Membership::NoCertificate, "/metrics", false),
-            (
-                PeerPolicy::Members,
-                Membership::Plain,
-                "/ottla.v1.Node/Probe",
-                false,
-            ),
-            (PeerPolicy::Nodes, Membership::Plain, "/ottla.v1.Node/Probe", true),
-            (
-                PeerPolicy::Clients,
-                Membership::Plain,
-                "/ottla.v1.Admin/ListTopics",
-                true,
-            ),
-        ] {
-            let door = PeerFilter::new(audience, peer);
-            assert_eq!(
-                door.refuse(path).is_none(),
-                served,
-                "{audience:?} {peer:?} {path}"
-            );
-            assert!(pages.iter().all(|page| door.refuse(page).is_none()));
+    #[derive(Debug)]
+    struct Fixed(Arc<ClusterImage>);
+
+    impl ImageSource for Fixed {
+        fn current(&self) -> Arc<ClusterImage> {
+            Arc::clone(&self.0)
+        }
+    }
+
+    fn policy(authentication: NodeAuthentication, without_acl: Option<WithoutAcl>) -> PeerPolicy {
+        let authorizer = without_acl.map(|without_acl| Authorizer {
+            super_users: [Principal::user("admin")].into(),
+            without_acl,
+        });
+        let listener = NodeListener {
+            tls: None,
+            authentication,
+        };
+        PeerPolicy::new(listener, authorizer.map(Arc::new))
+    }
+
+    fn peer(membership: Membership, user: &str) -> Peer {
+        Peer {
+            address: ([10, 0, 0, 1], 1).into(),
+            principal: Principal::user(user),
+            membership,
         }
     }
 
     #[test]
-    fn a_stranger_is_refused_in_a_way_that_nobody_takes_for_a_dead_node() {
-        let door = PeerFilter::new(PeerPolicy::Members, Membership::Plain);
-        let answer = door.refuse("/ottla.v1.Node/Probe").expect("refused");
-        let code = answer.headers().get("grpc-status").expect("a status");
-        assert_eq!(
-            code.as_bytes(),
-            (tonic::Code::Unauthenticated as i32).to_string().as_bytes()
-        );
+    fn certificates_decide_who_is_a_node() {
+        use Membership::{Guest, NoCertificate, Plain};
+        use NodeAuthentication as By;
+        let node = Membership::Node(BrokerId(1));
+        for (authentication, membership, user, is_node) in [
+            (By::None, Plain, "ANONYMOUS", true),
+            (By::Migrating, Plain, "ANONYMOUS", true),
+            (By::NodeCertificate, node, "alice", true),
+            (By::NodeCertificate, Guest, "admin", false),
+            (By::NodeCertificate, Plain, "ANONYMOUS", false),
+            (By::ClientCertificate, Guest, "admin", true),
+            (By::ClientCertificate, Guest, "alice", false),
+            (By::ClientCertificate, node, "alice", false),
+            (By::ClientCertificate, NoCertificate, "admin", false),
+        ] {
+            let policy = policy(authentication.clone(), Some(WithoutAcl::Refuse));
+            let result = policy.check_node(&peer(membership, user), None);
+            assert_eq!(
+                result.is_ok(),
+                is_node,
+                "{authentication:?} {membership:?} {user}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_login_needs_cluster_action_and_missing_metadata_grants_nothing() {
+        let own = NodeLogin {
+            user: "own".to_owned(),
+            is_generated: false,
+            ..NodeLogin::generate()
+        };
+        let users = NodeUsers::new(listener_settings(Vec::new(), None, Duration::ZERO), [own]);
+        let sasl = NodeAuthentication::Sasl(Arc::new(users));
+        let peer = peer(Membership::Guest, "admin");
+        let nodes = |without_acl, has_metadata: bool| {
+            let mut image = ClusterImage::default();
+            image.cluster_id = has_metadata.then(|| ClusterId::new("test").expect("valid"));
+            let policy = policy(sasl.clone(), without_acl).following(Fixed(Arc::new(image)));
+            assert_eq!(policy.check_node(&peer, None), Err(Denial::NoLogin));
+            let is_node = |user: &&str| policy.check_node(&peer, Some(&Principal::user(user))).is_ok();
+            ["admin", "own", "alice"]
+                .into_iter()
+                .filter(is_node)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(nodes(None, false), ["admin", "own", "alice"]);
+        assert_eq!(nodes(Some(WithoutAcl::Allow), false), ["admin", "own"]);
+        assert_eq!(nodes(Some(WithoutAcl::Allow), true), ["admin", "own", "alice"]);
+        assert_eq!(nodes(Some(WithoutAcl::Refuse), true), ["admin"]);
+    }
+
+    #[test]
+    fn a_denial_is_not_mistaken_for_a_dead_node() {
+        let response = Denial::NoNodeCertificate.into_response(true);
+        let code = Status::from_header_map(response.headers())
+            .expect("a status")
+            .code();
+        assert_eq!(code, tonic::Code::Unauthenticated);
     }
 }

@@ -4,6 +4,8 @@
 //! a length would exceed a gigabyte. TLS begins with a handshake record, which would exceed 350 MB. Both are larger
 //! than any frame that a broker accepts by default.
 
+use transport::node_login::MAGIC;
+
 /// What a connection speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
@@ -13,6 +15,8 @@ pub(super) enum Protocol {
     Http,
     /// A TLS handshake.
     Tls,
+    /// A node's SASL login, which HTTP/2 follows.
+    NodeLogin,
 }
 
 /// How many bytes always suffice for [`classify`].
@@ -33,6 +37,9 @@ pub(super) fn classify(bytes: &[u8]) -> Option<Protocol> {
         && head.starts_with(protocol)
     {
         return (head.len() >= 2).then_some(Protocol::Tls);
+    }
+    if MAGIC.starts_with(head) {
+        return (head.len() == ENOUGH).then_some(Protocol::NodeLogin);
     }
     let may_be_http = HTTP.iter().any(|method| method.starts_with(head));
     match (may_be_http, head.len() == ENOUGH) {
@@ -60,6 +67,9 @@ mod tests {
         assert_eq!(classify(b"POST / HTTP/1.1"), Some(Protocol::Http));
         assert_eq!(classify(b"PRI * HTTP/2.0"), Some(Protocol::Http));
         assert_eq!(classify(b"PX"), Some(Protocol::Kafka));
+        assert_eq!(classify(b"O"), None);
+        assert_eq!(classify(b"OPTIONS"), Some(Protocol::Http));
+        assert_eq!(classify(MAGIC), Some(Protocol::NodeLogin));
         assert_eq!(classify(&[0x16]), None);
         assert_eq!(classify(&[0x16, 0x03, 0x01]), Some(Protocol::Tls));
         assert_eq!(classify(&[0x16, 0x04, 0, 0]), Some(Protocol::Kafka));

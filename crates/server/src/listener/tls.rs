@@ -10,10 +10,9 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
-use transport::{Certificate, NodeTls, Renewed, ServerTls};
+use transport::{Certificate, NodeListener, Renewed, ServerTls};
 
 use super::peer::Peer;
-use super::peer_policy::PeerPolicy;
 use super::sniffed::{Connection, Rewound};
 use crate::metric_names;
 
@@ -41,17 +40,16 @@ pub enum Tls {
 impl Tls {
     /// The mode of a node's internal port. Plaintext is always accepted, because health checks are open to everyone.
     /// [`PeerPolicy`](super::PeerPolicy) restricts all other requests.
-    pub fn of_nodes(tls: &NodeTls) -> Self {
-        tls.server()
-            .map_or(Self::Never, |tls| Self::Either(Arc::clone(tls)))
+    pub fn of_nodes(listener: &NodeListener) -> Self {
+        listener.tls.clone().map_or(Self::Never, Self::Either)
     }
 }
 
-/// Performs the handshake and identifies the peer. A client's certificate must map to a principal. A node's need not,
-/// because its only name may be a URI.
+/// Performs the handshake and identifies the peer. The certificate must map to a principal, unless the port
+/// `has_node_certificates`, whose only name may be a URI.
 pub(super) async fn accept(
     tls: &ServerTls,
-    audience: PeerPolicy,
+    has_node_certificates: bool,
     stream: Rewound<TcpStream>,
     address: SocketAddr,
 ) -> io::Result<(Connection, Peer)> {
@@ -65,11 +63,12 @@ pub(super) async fn accept(
         None => Principal::anonymous(),
         Some(certificate) => match tls.principal(certificate) {
             Some(principal) => principal,
-            None if audience != PeerPolicy::Clients => Principal::anonymous(),
+            None if has_node_certificates => Principal::anonymous(),
             None => {
                 let subject = &certificate.subject;
-                let why =
-                    format!("ssl.principal.mapping.rules make no user of the certificate's name {subject:?}");
+                let why = format!(
+                    "no rule in ssl.principal.mapping.rules matches the certificate subject {subject:?}"
+                );
                 return Err(io::Error::other(why));
             }
         },
@@ -86,10 +85,10 @@ pub async fn keep_certificate(listener: Arc<str>, tls: Arc<ServerTls>, stop: Can
         let read = Arc::clone(&tls);
         match tokio::task::spawn_blocking(move || read.renew()).await {
             Ok(Renewed::Yes) => {
-                info!(%listener, subject = tls.certificate().subject, "new connections have the renewed certificate");
+                info!(%listener, subject = tls.certificate().subject, "new connections use the renewed certificate");
             }
             Ok(Renewed::Refused(why)) => {
-                error!(%listener, %why, "the renewed certificate is not used; the last one still is");
+                error!(%listener, %why, "the renewed certificate was rejected; the previous one stays in use");
             }
             Ok(Renewed::No) | Err(_) => {}
         }

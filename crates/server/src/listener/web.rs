@@ -1,30 +1,29 @@
-//! Serves HTTP/1 and HTTP/2 connections. One router handles pages, health checks and gRPC.
+//! Serves HTTP/1 and HTTP/2 connections. They carry pages, health checks and gRPC.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use axum::extract::ConnectInfo;
-use hyper::body::Incoming;
-use hyper::service::{Service, service_fn};
+use futures::FutureExt;
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
-use tracing::debug;
+use tracing::{debug, warn};
 
-use super::Services;
-use super::peer::Peer;
-use super::peer_policy::PeerFilter;
+use super::routing::ConnectionRouter;
 use super::stall::StallLimit;
+use super::{ConnectionLimits, Port};
 
 /// The timeout for an HTTP/1 request's headers, including the wait between requests, and for any connection's first
 /// request. `connections.max.idle.ms` applies instead if it is shorter.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval and the timeout of HTTP/2 pings.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// How often a node's connection is authorized again, because its streams never end.
+const REAUTHORIZE: Duration = Duration::from_secs(5);
 /// Largest HTTP/2 frame: whole batches in few frames.
 const MAX_FRAME_BYTES: u32 = 1 << 20;
 
@@ -54,21 +53,17 @@ impl Http2Windows {
     };
 }
 
-/// Serves one connection until the peer disconnects. Each request carries the peer's address ([`ConnectInfo`]) and
-/// [`Principal`](security::Principal). No new request is accepted after `stop`.
+/// Serves one connection until the peer disconnects. No new request is accepted after the port stops, or, from a client,
+/// after its client services stop.
 ///
-/// A connection is closed if it sends no request within `idle` at most, or does not read its responses for `idle`. An
-/// HTTP/2 connection that has sent a request stays open while it responds to pings.
-pub(super) async fn serve_connection<S>(
-    stream: S,
-    peer: Peer,
-    services: &Services,
-    idle: Duration,
-    stop: CancellationToken,
-) where
+/// A connection is closed if it sends no request within the idle timeout at most, or does not read its responses for that
+/// long. An HTTP/2 connection that has sent a request stays open while it responds to pings.
+pub(super) async fn serve_connection<S>(stream: S, router: ConnectionRouter, port: &Port)
+where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let windows = services.windows;
+    let (router, idle) = (Arc::new(router), port.idle());
+    let windows = router.windows();
     let patience = HEADER_TIMEOUT.min(idle);
     let mut builder = Builder::new(TokioExecutor::new());
     builder
@@ -86,28 +81,35 @@ pub(super) async fn serve_connection<S>(
         .keep_alive_timeout(KEEP_ALIVE);
     let asked = Arc::new(AtomicBool::new(false));
     let asks = Arc::clone(&asked);
-    let router = TowerToHyperService::new(services.web.clone());
-    let door = PeerFilter::new(services.audience, peer.membership);
-    let service = service_fn(move |mut request: hyper::Request<Incoming>| {
-        let extensions = request.extensions_mut();
-        extensions.insert(ConnectInfo(peer.address));
-        extensions.insert(peer.principal.clone());
+    let handler = Arc::clone(&router);
+    let service = service_fn(move |request| {
         asks.store(true, Ordering::Relaxed);
-        let refusal = door.refuse(request.uri().path());
-        let answering = refusal
-            .is_none()
-            .then(|| peer.membership.answer(router.call(request)));
-        async move {
-            match (answering, refusal) {
-                (Some(answering), _) => answering.await,
-                (None, refusal) => Ok(refusal.unwrap_or_default()),
-            }
-        }
+        let handler = Arc::clone(&handler);
+        async move { handler.handle(request).map(Ok::<_, Infallible>).await }
     });
-    let connection = builder.serve_connection(TokioIo::new(StallLimit::new(stream, move || idle)), service);
+    let admission = Arc::clone(&router.admission);
+    let stall_limit = move || {
+        if admission.is_node() {
+            ConnectionLimits::default().idle
+        } else {
+            idle
+        }
+    };
+    let connection = builder.serve_connection(TokioIo::new(StallLimit::new(stream, stall_limit)), service);
     tokio::pin!(connection);
     let first_request = sleep(patience);
     tokio::pin!(first_request);
+    let stopped = port
+        .stop
+        .run_until_cancelled(router.admission.clients_stopped(&port.services))
+        .map(drop);
+    let revoked = async {
+        router.admission.recognized_as_node().await;
+        while !router.is_revoked() {
+            sleep(REAUTHORIZE).await;
+        }
+    };
+    tokio::pin!(stopped, revoked);
     let (mut stopping, mut waiting) = (false, true);
     loop {
         tokio::select! {
@@ -120,13 +122,17 @@ pub(super) async fn serve_connection<S>(
             () = first_request.as_mut(), if waiting => {
                 waiting = false;
                 if !asked.load(Ordering::Relaxed) {
-                    debug!("HTTP connection without a request closed");
+                    debug!("closed an HTTP connection that sent no request");
                     return;
                 }
             }
-            () = stop.cancelled(), if !stopping => {
+            () = &mut stopped, if !stopping => {
                 stopping = true;
                 connection.as_mut().graceful_shutdown();
+            }
+            () = &mut revoked => {
+                warn!("closed a node's connection, because its principal is no longer allowed ClusterAction");
+                return;
             }
         }
     }

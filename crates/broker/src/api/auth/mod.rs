@@ -3,7 +3,6 @@
 //! `security::sasl` implements the message exchanges. This module performs the lookups that they need.
 
 mod expiry;
-mod failures;
 mod https;
 mod interrupt;
 mod provider_keys;

@@ -8,10 +8,10 @@ use rand::RngExt;
 use rand::distr::Alphanumeric;
 use security::sasl::{Finding, PasswordCheck, Question, SaslSettings, Token, TokenError, verify_token};
 use security::{Secret, scram};
+use server::login_failures::LoginFailures;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::failures::Failures;
 use super::provider_keys::{KeysMissing, ProviderKeys};
 use crate::control_plane::session::ImageStore;
 
@@ -24,7 +24,7 @@ pub(crate) struct Verifier {
     settings: Arc<SaslSettings>,
     images: ImageStore,
     keys: Option<ProviderKeys>,
-    failures: Failures,
+    failures: LoginFailures,
     /// Limits concurrent password hashing to half of the cores. A hash takes milliseconds, and a burst of logins must
     /// not starve other clients.
     hashing: Semaphore,
@@ -39,7 +39,7 @@ impl Verifier {
             settings: Arc::new(settings),
             images,
             keys,
-            failures: Failures::default(),
+            failures: LoginFailures::default(),
             hashing: Semaphore::new((cores / 2).max(1)),
         })
     }
@@ -84,7 +84,11 @@ impl Verifier {
         user: String,
         password: Secret,
     ) -> PasswordCheck {
-        let _turn = self.hashing.acquire().await.expect("it is never closed");
+        let _turn = self
+            .hashing
+            .acquire()
+            .await
+            .expect("the semaphore is never closed");
         let (settings, image) = (Arc::clone(&self.settings), self.images.current());
         let check = move || check(&settings, &image.scram_credentials, &user, &password);
         tokio::task::spawn_blocking(check)

@@ -60,7 +60,7 @@ impl ActiveController {
 pub enum LocateError {
     /// No responding voter knows an active controller.
     #[error(
-        "no active controller: {answered} of {voters} controllers answered, none knows who is active{refused}",
+        "no active controller: {answered} of {voters} controllers responded, and none knows a leader{refused}",
         refused = refused.as_ref().map_or_else(String::new, |refused| format!("; {refused}"))
     )]
     NoneActive {
@@ -72,7 +72,7 @@ pub enum LocateError {
         refused: Option<VoterRejection>,
     },
     /// A majority of the voters rejects this node, so no quorum can accept it.
-    #[error("most controllers refuse this node; controller {voter}: {reason}")]
+    #[error("a majority of the controllers reject this node; controller {voter}: {reason}")]
     Refused {
         /// The id and address of one rejecting voter.
         voter: String,
@@ -83,7 +83,7 @@ pub enum LocateError {
 
 /// A rejection by one voter.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("controller {voter} refuses this node: {reason}")]
+#[error("controller {voter} rejected this node: {reason}")]
 pub struct VoterRejection {
     /// The voter's id and address.
     pub voter: String,
@@ -257,7 +257,12 @@ impl ControllerLocator {
             .http2_keep_alive_interval(Duration::from_secs(2))
             .keep_alive_timeout(Duration::from_secs(2))
             .keep_alive_while_idle(true);
-        let channel = self.inner.identity.dialer().connect_lazy(&endpoint);
+        let channel = self
+            .inner
+            .identity
+            .dialer()
+            .to_controllers()
+            .connect_lazy(&endpoint);
         known.channels.insert(address.to_owned(), channel.clone());
         Ok(channel)
     }
@@ -324,7 +329,7 @@ impl ControllerLocator {
             warn!(
                 voter = refusal.voter,
                 reason = refusal.reason,
-                "a controller refuses this node"
+                "a controller rejected this node"
             );
         }
     }

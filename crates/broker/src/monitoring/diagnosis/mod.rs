@@ -108,20 +108,28 @@ impl Diagnostics {
         let (image, voters) = (self.images.current(), self.locator.quorum());
         let others = image.brokers.values().filter(|other| other.id != config.node_id);
         let identity = &self.identity;
+        let (to_brokers, to_controllers) =
+            (identity.dialer().to_brokers(), identity.dialer().to_controllers());
         let (process, directories, brokers, controllers) = tokio::join!(
             transport::own_process(),
             self.replicas.log_directories(),
-            join_all(others.map(|other| peers::check(identity, other.id, &other.internal_address))),
-            join_all(
-                voters
-                    .iter()
-                    .map(|voter| peers::check(identity, voter.id, &voter.address))
-            ),
+            join_all(others.map(|other| peers::check(
+                identity,
+                &to_brokers,
+                other.id,
+                &other.internal_address
+            ))),
+            join_all(voters.iter().map(|voter| peers::check(
+                identity,
+                &to_controllers,
+                voter.id,
+                &voter.address
+            ))),
         );
         let directories = directories.map_err(|error| {
             Status::unavailable(format!("the broker cannot inspect its log directories: {error}"))
         })?;
-        let node_tls = config.node_tls.server();
+        let node_tls = config.node_security.brokers.tls.as_ref();
         Ok(DiagnoseBrokerResponse {
             process: Some(process),
             listeners: self.listeners(config),
@@ -131,7 +139,8 @@ impl Diagnostics {
                 .collect(),
             brokers,
             controllers,
-            internal_port_bypasses_acls: config.authorizer.is_some() && !config.node_tls.is_required(),
+            internal_port_bypasses_acls: config.authorizer.is_some()
+                && !config.node_security.is_authenticated(),
             node_certificate_seconds_left: node_tls.map(|tls| seconds_left(&tls.certificate())),
         })
     }

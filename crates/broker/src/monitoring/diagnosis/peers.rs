@@ -17,8 +17,13 @@ use crate::control_plane::identity::NodeIdentity;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Makes new connections: those that are open outlive an expired certificate, a deleted name and a new firewall rule.
-pub(super) async fn check(identity: &NodeIdentity, id: BrokerId, address: &str) -> PeerDiagnosis {
-    let found = ask(identity, id, address)
+pub(super) async fn check(
+    identity: &NodeIdentity,
+    dialer: &Dialer,
+    id: BrokerId,
+    address: &str,
+) -> PeerDiagnosis {
+    let found = ask(identity, dialer, id, address)
         .await
         .unwrap_or_else(|failure| PeerDiagnosis {
             failure: Some(PeerFailure {
@@ -34,15 +39,20 @@ pub(super) async fn check(identity: &NodeIdentity, id: BrokerId, address: &str) 
     }
 }
 
-async fn ask(identity: &NodeIdentity, id: BrokerId, address: &str) -> Result<PeerDiagnosis, ConnectFailure> {
+async fn ask(
+    identity: &NodeIdentity,
+    dialer: &Dialer,
+    id: BrokerId,
+    address: &str,
+) -> Result<PeerDiagnosis, ConnectFailure> {
     let deadline = Instant::now() + TIMEOUT;
-    let certificate = identity.dialer().check(address, deadline).await?;
+    let certificate = dialer.check(address, deadline).await?;
     let reached = PeerDiagnosis {
         certificate_seconds_left: certificate.as_ref().map(seconds_left),
         ..PeerDiagnosis::default()
     };
     let endpoint = Dialer::endpoint(address).map_err(|error| ConnectFailure::Other(error.to_string()))?;
-    let mut node = NodeClient::new(identity.dialer().connect_lazy(&endpoint));
+    let mut node = NodeClient::new(dialer.connect_lazy(&endpoint));
     let request = || ProbeRequest {
         hello: Some(identity.hello(Some(id))),
     };
@@ -66,7 +76,7 @@ async fn ask(identity: &NodeIdentity, id: BrokerId, address: &str) -> Result<Pee
         .await
         .map_err(|_| ConnectFailure::TimedOut)?;
     answer.map_err(|status: tonic::Status| match status.code() {
-        Code::Unimplemented => ConnectFailure::Other("that is not an internal port".to_owned()),
+        Code::Unimplemented => ConnectFailure::Other("the address is not a node's internal port".to_owned()),
         _ => ConnectFailure::Other(status.message().to_owned()),
     })
 }

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use broker::config::{ConnectionLimits, HostPort};
+use broker::config::HostPort;
 use protocol::BrokerId;
 use protocol::grpc::v1::node_server::{Node, NodeServer};
 use protocol::grpc::v1::{NodeProcess, ProbeReply, ProbeRequest};
 use server::http;
 use server::http::Readiness;
 use server::listener;
-use server::listener::{ConnectionGate, Http2Windows, PeerPolicy, Services, Tls};
+use server::listener::{NodeServices, PeerPolicy, Services};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
-use transport::{NodeTls, check_caller};
+use transport::check_caller;
 
 /// Longer than the longest pause between a broker's probes.
 const LISTEN_FOR: Duration = Duration::from_secs(2);
@@ -28,7 +28,7 @@ const NOT_RUNNING: &str = "this controller is being recovered";
 /// Listens on the controller's port for a moment. Returns the brokers that called, with their internal addresses.
 pub(super) async fn listen_for_brokers(
     address: &HostPort,
-    tls: &NodeTls,
+    policy: PeerPolicy,
 ) -> anyhow::Result<BTreeMap<BrokerId, String>> {
     let socket = listener::bind(address).await?;
     let callers = Arc::new(Callers::default());
@@ -37,16 +37,10 @@ pub(super) async fn listen_for_brokers(
         detail: NOT_RUNNING.to_owned(),
     };
     let routes = Routes::new(NodeServer::from_arc(Arc::clone(&callers)));
-    let services = Services {
-        tls: Tls::of_nodes(tls),
-        audience: PeerPolicy::of_nodes(tls),
-        web: http::router(http::recorder().handle(), Arc::new(not_ready), routes),
-        windows: Http2Windows::NODES,
-        kafka: None,
-    };
+    let web = http::router(http::recorder().handle(), Arc::new(not_ready), routes);
+    let services = Services::for_nodes(NodeServices { web, policy });
     let stop = CancellationToken::new();
-    let gate = ConnectionGate::new(ConnectionLimits::default());
-    tokio::spawn(listener::serve(socket, services, gate, stop.clone()));
+    tokio::spawn(listener::serve(socket, services, stop.clone()));
     tokio::time::sleep(LISTEN_FOR).await;
     stop.cancel();
     Ok(callers

@@ -14,12 +14,12 @@ const ADDRESSES: usize = 10_000;
 
 /// Recent failed logins by source address.
 #[derive(Debug, Default)]
-pub(super) struct Failures(Mutex<HashMap<IpAddr, Windows>>);
+pub struct LoginFailures(Mutex<HashMap<IpAddr, Windows>>);
 
-impl Failures {
+impl LoginFailures {
     /// Records a failure and returns how long to delay its response: `delay` for each recent failure of this address,
     /// including this one.
-    pub(super) fn note(&self, address: IpAddr, delay: Duration, now: Instant) -> Duration {
+    pub fn note(&self, address: IpAddr, delay: Duration, now: Instant) -> Duration {
         let mut by_address = self.0.lock();
         if by_address.len() >= ADDRESSES {
             by_address.retain(|_, failures| !failures.is_idle(now));
@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn each_failure_costs_its_address_more() {
-        let (failures, now) = (Failures::default(), Instant::now());
+        let (failures, now) = (LoginFailures::default(), Instant::now());
         let delay = Duration::from_millis(100);
         let fail = |last: u8, now| failures.note([10, 0, 0, last].into(), delay, now);
         assert_eq!(fail(1, now), delay);

@@ -1,0 +1,292 @@
+//! The TLS and SASL settings of the inter-broker and controller listeners.
+//!
+//! A node needs both listeners' settings, because it connects to the one that it does not have.
+
+use anyhow::{Context, bail, ensure};
+use broker::config::SecurityProtocol;
+use protocol::BrokerId;
+use security::jaas::LoginModule;
+use security::node::{NodeListenerSettings, NodeLogin, NodeMechanism, NodeSecuritySettings};
+use security::tls::TlsStep;
+
+use super::inter_broker::{self, INTERNAL, NAME_KEY, PROTOCOL_KEY};
+use super::listeners::ProtocolMap;
+use super::reader::Reader;
+use super::sasl::node_sasl;
+use super::security::listener_tls;
+
+const STEP_KEY: &str = "ottla.internal.tls";
+const BROKER_MECHANISM_KEY: &str = "sasl.mechanism.inter.broker.protocol";
+const CONTROLLER_MECHANISM_KEY: &str = "sasl.mechanism.controller.protocol";
+
+/// The roles of a node, as far as they concern connections between nodes.
+pub(super) struct NodeListeners<'a> {
+    pub(super) node_id: BrokerId,
+    /// The hosts that the node advertises to other nodes.
+    pub(super) hosts: Vec<String>,
+    /// The name of the inter-broker listener, if the node is a broker.
+    pub(super) inter_broker: Option<&'a str>,
+    /// The name of the controller listener.
+    pub(super) controller: &'a str,
+    pub(super) is_controller: bool,
+    /// Whether the node is a broker and the only controller, and so needs no other node.
+    pub(super) is_standalone: bool,
+}
+
+/// Reads the settings of both listeners.
+pub(super) fn node_security(
+    reader: &Reader<'_>,
+    protocols: &ProtocolMap,
+    node: NodeListeners<'_>,
+) -> anyhow::Result<NodeSecuritySettings> {
+    let read = |name: &str, protocol, mechanism_key, is_local| {
+        let settings = listener(
+            reader,
+            name,
+            protocol,
+            mechanism_key,
+            (is_local, node.is_standalone),
+        );
+        settings.with_context(|| format!("listener {name}"))
+    };
+    let wanted = inter_broker::wanted_protocol(reader);
+    let (brokers, controllers) = match node.inter_broker {
+        Some(name) => {
+            let protocol = inter_broker::protocol(reader, protocols, name)?;
+            let brokers = read(name, protocol, BROKER_MECHANISM_KEY, true)?;
+            let protocol = protocols.of(
+                node.controller,
+                if node.is_controller { wanted } else { protocol },
+            );
+            let controllers = match read(
+                node.controller,
+                protocol,
+                CONTROLLER_MECHANISM_KEY,
+                node.is_controller,
+            ) {
+                // The broker may have only the inter-broker listener's stores.
+                Err(_)
+                    if !node.is_controller && protocol == SecurityProtocol::Ssl && brokers.tls.is_some() =>
+                {
+                    with_stores_of(&brokers, node.controller)
+                }
+                controllers => controllers?,
+            };
+            (brokers, controllers)
+        }
+        None => {
+            let protocol = protocols.of(node.controller, wanted);
+            let controllers = read(node.controller, protocol, CONTROLLER_MECHANISM_KEY, true)?;
+            (
+                brokers_of_controller(reader, protocols, &controllers),
+                controllers,
+            )
+        }
+    };
+    let step = reader.text(STEP_KEY).map(|step| match step.trim() {
+        "accept" => TlsStep::Accept,
+        "dial" => TlsStep::Dial,
+        _ => TlsStep::Require,
+    });
+    let is_ssl = |listener: &NodeListenerSettings| {
+        listener.is_local && listener.tls.is_some() && listener.sasl.is_none()
+    };
+    ensure!(
+        step.is_none() || is_ssl(&brokers) || is_ssl(&controllers),
+        "{STEP_KEY} controls the internal listener's migration to TLS: map {} to SSL in listener.security.protocol.map",
+        node.inter_broker.unwrap_or(node.controller)
+    );
+    Ok(NodeSecuritySettings {
+        node_id: node.node_id.get(),
+        hosts: node.hosts,
+        step,
+        brokers,
+        controllers,
+    })
+}
+
+/// How a dedicated controller connects to brokers. Kafka's never do, so any of these settings may be missing. The
+/// controller listener's settings then stand in.
+fn brokers_of_controller(
+    reader: &Reader<'_>,
+    protocols: &ProtocolMap,
+    own: &NodeListenerSettings,
+) -> NodeListenerSettings {
+    let named = reader.text(NAME_KEY).or_else(|| reader.text(PROTOCOL_KEY));
+    let name = named.map_or_else(|| INTERNAL.to_owned(), |name| name.trim().to_ascii_uppercase());
+    let mut brokers = with_stores_of(own, &name);
+    let Some(protocol) = protocols.get(&name) else {
+        return brokers;
+    };
+    let reader = reader.of_listener(&name);
+    brokers.tls = listener_tls(&reader, protocol).unwrap_or(brokers.tls);
+    if protocol.has_sasl() {
+        brokers.login = login(&reader, &name, BROKER_MECHANISM_KEY, false).ok();
+    }
+    brokers
+}
+
+/// The settings for connections to listener `name` with the TLS stores of `own`.
+fn with_stores_of(own: &NodeListenerSettings, name: &str) -> NodeListenerSettings {
+    NodeListenerSettings {
+        name: name.to_owned(),
+        tls: own.tls.clone(),
+        ..NodeListenerSettings::default()
+    }
+}
+
+fn listener(
+    reader: &Reader<'_>,
+    name: &str,
+    protocol: SecurityProtocol,
+    mechanism_key: &str,
+    (is_local, is_standalone): (bool, bool),
+) -> anyhow::Result<NodeListenerSettings> {
+    let reader = reader.of_listener(name);
+    let has_sasl = protocol.has_sasl();
+    Ok(NodeListenerSettings {
+        name: name.to_owned(),
+        is_local,
+        tls: listener_tls(&reader, protocol)?,
+        login: has_sasl
+            .then(|| login(&reader, name, mechanism_key, is_standalone))
+            .transpose()?,
+        sasl: (has_sasl && is_local).then(|| node_sasl(&reader)).transpose()?,
+    })
+}
+
+/// The login with which this node connects to `reader`'s listener.
+fn login(
+    reader: &Reader<'_>,
+    listener: &str,
+    mechanism_key: &str,
+    is_standalone: bool,
+) -> anyhow::Result<NodeLogin> {
+    let name = reader.or_default(mechanism_key)?;
+    let Some(mechanism) = NodeMechanism::from_name(name.trim()) else {
+        if is_standalone {
+            return Ok(NodeLogin::generate());
+        }
+        let all = NodeMechanism::ALL.map(NodeMechanism::name).join(", ");
+        bail!(
+            "{mechanism_key}={name}: nodes cannot log in to each other with this mechanism; set it to one of {all}"
+        );
+    };
+    let key = format!("listener.name.{listener}.{}.sasl.jaas.config", mechanism.name()).to_ascii_lowercase();
+    let text = reader.of_mechanism(mechanism.name()).secret("sasl.jaas.config");
+    let module = text
+        .map(|text| LoginModule::parse(text.expose()))
+        .transpose()
+        .context(key.clone())?;
+    let option = |name| {
+        module
+            .as_ref()?
+            .option(name)
+            .filter(|value| !value.expose().is_empty())
+    };
+    match option("username").zip(option("password")) {
+        Some((user, password)) => Ok(NodeLogin {
+            mechanism,
+            user: user.expose().to_owned(),
+            password: password.clone(),
+            is_generated: false,
+        }),
+        None if is_standalone => Ok(NodeLogin::generate()),
+        None => bail!(
+            "{key} must have the options username and password, with which this node logs in to other nodes \
+             ({mechanism_key}={name})"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::reader::tests::properties;
+
+    const MAP: &str = "listener.security.protocol.map";
+    const LOGIN: &str = "a.ScramLoginModule required username=\"node\" password=\"MARKER\";";
+
+    fn read(roles: &str, settings: &[(&str, &str)]) -> anyhow::Result<NodeSecuritySettings> {
+        let properties = properties(settings);
+        let reader = Reader::new(&properties);
+        let node = NodeListeners {
+            node_id: BrokerId(1),
+            hosts: Vec::new(),
+            inter_broker: (roles != "controller").then_some(INTERNAL),
+            controller: "CONTROLLER",
+            is_controller: roles != "broker",
+            is_standalone: roles == "standalone",
+        };
+        node_security(
+            &reader,
+            &ProtocolMap::parse(reader.text(MAP).map_or("", |map| map))?,
+            node,
+        )
+    }
+
+    #[test]
+    fn each_listener_has_its_own_protocol_and_login() {
+        let settings = [
+            (MAP, "INTERNAL:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"),
+            (CONTROLLER_MECHANISM_KEY, "SCRAM-SHA-512"),
+            ("listener.name.controller.scram-sha-512.sasl.jaas.config", LOGIN),
+        ];
+        for roles in ["broker", "controller", "both"] {
+            let NodeSecuritySettings {
+                brokers, controllers, ..
+            } = read(roles, &settings).expect("valid");
+            assert_eq!((brokers.login, brokers.sasl), (None, None), "{roles}");
+            assert_eq!(controllers.login.expect("a login").user, "node");
+            assert_eq!(controllers.sasl.is_some(), roles != "broker");
+        }
+    }
+
+    #[test]
+    fn a_node_with_one_role_connects_to_the_other_with_its_own_stores() {
+        for (roles, own) in [("broker", "internal"), ("controller", "controller")] {
+            let keys =
+                ["keystore", "truststore"].map(|store| format!("listener.name.{own}.ssl.{store}.location"));
+            for map in [format!("{own}:SSL"), "INTERNAL:SSL,CONTROLLER:SSL".to_owned()] {
+                let types = [("ssl.keystore.type", "PEM"), ("ssl.truststore.type", "PEM")];
+                let settings = [
+                    (MAP, &*map),
+                    (&keys[0], "/k.pem"),
+                    (&keys[1], "/ca.pem"),
+                    types[0],
+                    types[1],
+                ];
+                let node = read(roles, &settings).expect("valid");
+                assert!(
+                    node.brokers.tls.is_some() && node.brokers.tls == node.controllers.tls,
+                    "{roles} {map}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_missing_login_is_named_unless_the_node_needs_no_other() {
+        let map = (MAP, "INTERNAL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT");
+        let plain = (BROKER_MECHANISM_KEY, "PLAIN");
+        let key = "listener.name.internal.plain.sasl.jaas.config";
+        for (settings, needle) in [
+            (vec![map], "sasl.mechanism.inter.broker.protocol=GSSAPI"),
+            (vec![map, plain], key),
+            (
+                vec![
+                    map,
+                    plain,
+                    (key, "a.PlainLoginModule required password=\"MARKER\";"),
+                ],
+                "username",
+            ),
+        ] {
+            let error = format!("{:#}", read("both", &settings).expect_err(needle));
+            assert!(error.contains(needle) && !error.contains("MARKER"), "{error}");
+            let alone = read("standalone", &settings).expect("valid");
+            assert!(alone.brokers.login.expect("a login").is_generated);
+            assert_eq!(read("controller", &settings).expect("valid").brokers.login, None);
+        }
+    }
+}

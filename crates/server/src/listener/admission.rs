@@ -1,0 +1,166 @@
+//! The place of a connection under its port's client limits, from the accept until it closes or proves to be a node's.
+
+use std::future::pending;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+use tokio::time::sleep;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use super::gate::{Place, Refused};
+use super::overflow::Overflow;
+use super::peer_policy::Denial;
+use super::{ClientServices, DRAIN, Peer, Services};
+
+/// Why a connection may not use the client services.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum NotAClient {
+    #[error(
+        "this port serves only the cluster's nodes. Connect to a client listener, or, for the inter-broker listener, set \
+         ottla.inter.broker.listener.clients=true"
+    )]
+    NodesOnly,
+    #[error(transparent)]
+    Limit(Refused),
+    #[error("the broker is shutting down")]
+    Stopping,
+    #[error(transparent)]
+    Denied(Denial),
+}
+
+/// What a connection holds until it closes or becomes a node's.
+#[derive(Debug)]
+enum Slot {
+    Client { _place: Place, _open: TaskTrackerToken },
+    Overflow { _waiting: DropGuard },
+}
+
+/// One connection's admission.
+#[derive(Debug)]
+pub(super) struct Admission {
+    slot: Mutex<Option<Slot>>,
+    refusal: Option<NotAClient>,
+    is_node: CancellationToken,
+    paced: OnceCell<()>,
+}
+
+impl Admission {
+    /// Admits a connection. It must be closed when the returned future completes. Fails only on a port without node
+    /// services.
+    pub(super) fn new(
+        services: &Services,
+        overflow: &Overflow,
+        address: IpAddr,
+    ) -> Result<(Arc<Self>, impl Future<Output = ()> + use<>), NotAClient> {
+        let (slot, refusal, expiry): (_, _, BoxFuture<'static, ()>) = match &services.clients {
+            None => (None, Some(NotAClient::NodesOnly), pending().boxed()),
+            Some(clients) => match client_slot(clients, address) {
+                Ok(slot) => {
+                    let stopped = clients.stop.clone().cancelled_owned();
+                    (Some(slot), None, stopped.then(|()| sleep(DRAIN)).boxed())
+                }
+                Err(refusal) if services.nodes.is_none() => return Err(refusal),
+                Err(refusal) => {
+                    let (_waiting, evicted) = overflow.enter(address);
+                    (Some(Slot::Overflow { _waiting }), Some(refusal), evicted.boxed())
+                }
+            },
+        };
+        let is_node = CancellationToken::new();
+        let admission = Arc::new(Self {
+            slot: Mutex::new(slot),
+            refusal,
+            is_node: is_node.clone(),
+            paced: OnceCell::new(),
+        });
+        Ok((admission, async move {
+            expiry.await;
+            if is_node.is_cancelled() {
+                pending::<()>().await;
+            }
+        }))
+    }
+
+    /// The client services, if `peer` may use them.
+    pub(super) fn client<'a>(
+        &self,
+        services: &'a Services,
+        peer: &Peer,
+    ) -> Result<&'a ClientServices, NotAClient> {
+        if let Some(refusal) = &self.refusal {
+            return Err(refusal.clone());
+        }
+        let clients = services.clients.as_ref().ok_or(NotAClient::NodesOnly)?;
+        if services
+            .nodes
+            .as_ref()
+            .is_some_and(|nodes| nodes.policy.lacks_tls(peer))
+        {
+            return Err(NotAClient::Denied(Denial::NoTls));
+        }
+        // With node certificates, the handshake accepts a missing certificate, and one that maps to no principal.
+        let is_anonymous = peer.principal == security::Principal::anonymous();
+        let has_node_certificate = services
+            .nodes
+            .as_ref()
+            .is_some_and(|nodes| nodes.policy.listener.has_node_certificate());
+        if has_node_certificate && clients.requires_certificate && is_anonymous {
+            return Err(NotAClient::Denied(Denial::NoCertificate));
+        }
+        Ok(clients)
+    }
+
+    /// Applies `max.connection.creation.rate` to a client of a shared port, where a slower accept would delay nodes.
+    pub(super) async fn pace(&self, services: &Services) {
+        if let (Some(clients), Some(_)) = (&services.clients, &services.nodes) {
+            let wait = async || match clients.gate.pace() {
+                delay if delay.is_zero() => {}
+                delay => sleep(delay).await,
+            };
+            self.paced.get_or_init(wait).await;
+        }
+    }
+
+    /// Releases the connection from all client limits.
+    pub(super) fn become_node(&self) {
+        if !self.is_node() {
+            self.is_node.cancel();
+            self.slot.lock().take();
+        }
+    }
+
+    pub(super) fn is_node(&self) -> bool {
+        self.is_node.is_cancelled()
+    }
+
+    /// Completes once the connection is a node's.
+    pub(super) async fn recognized_as_node(&self) {
+        self.is_node.cancelled().await;
+    }
+
+    /// Completes when the port disconnects its clients, if this connection counts as one.
+    pub(super) async fn clients_stopped(&self, services: &Services) {
+        if let (Some(clients), None) = (&services.clients, &self.refusal) {
+            clients.stop.cancelled().await;
+            if !self.is_node() {
+                return;
+            }
+        }
+        pending().await
+    }
+}
+
+fn client_slot(clients: &ClientServices, address: IpAddr) -> Result<Slot, NotAClient> {
+    // Taken first, so that a shutdown that finds no open connection admits none later.
+    let _open = clients.connections.token();
+    if clients.stop.is_cancelled() {
+        return Err(NotAClient::Stopping);
+    }
+    let _place = clients.gate.admit(address).map_err(NotAClient::Limit)?;
+    Ok(Slot::Client { _place, _open })
+}

@@ -1,0 +1,193 @@
+//! Assigns an HTTP connection to the client services or the node services of its port.
+//!
+//! A connection starts as a client's. Its first authorized call to a node service makes it a node's for good: it then
+//! reaches only the node services, counts against no client limit, and stays open while the broker disconnects clients.
+//! Nodes need no marker for this, so nodes of earlier releases are recognised too.
+
+use std::convert::Infallible;
+use std::sync::{Arc, OnceLock};
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::ConnectInfo;
+use axum::http::{Request, Response, StatusCode, Version, header};
+use axum::response::IntoResponse;
+use hyper::body::Incoming;
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
+use security::Principal;
+use tonic::Status;
+use tracing::warn;
+use transport::Membership;
+
+use super::admission::{Admission, NotAClient};
+use super::peer_policy::Denial;
+use super::{Http2Windows, NodeServices, Peer, Port};
+use crate::metric_names;
+
+/// The gRPC metadata key with which a broker identifies itself in a call to the admin service.
+pub const HELLO_HEADER: &str = "ottla-hello-bin";
+/// Ottla's services for clients. All its other services are for nodes.
+const PUBLIC_SERVICES: [&str; 2] = ["Admin/", "Records/"];
+
+/// Routes the requests of one connection.
+pub(super) struct ConnectionRouter {
+    port: Arc<Port>,
+    peer: Peer,
+    /// The principal of the connection's node login.
+    login: Option<Principal>,
+    pub(super) admission: Arc<Admission>,
+    /// The login with which the connection became a node's.
+    node_login: OnceLock<Option<Principal>>,
+    /// Counts the connection in a metric if a node uses it without TLS.
+    plain: OnceLock<PlainConnection>,
+}
+
+impl ConnectionRouter {
+    pub(super) fn new(
+        port: Arc<Port>,
+        peer: Peer,
+        login: Option<Principal>,
+        admission: Arc<Admission>,
+    ) -> Self {
+        Self {
+            port,
+            peer,
+            login,
+            admission,
+            node_login: OnceLock::new(),
+            plain: OnceLock::new(),
+        }
+    }
+
+    /// The windows are fixed before the first request, so every peer that may act as a node gets the larger ones.
+    pub(super) fn windows(&self) -> Http2Windows {
+        let nodes = self.port.services.nodes.as_ref();
+        if nodes.is_some_and(|nodes| nodes.policy.check_node(&self.peer, self.login.as_ref()).is_ok()) {
+            Http2Windows::NODES
+        } else {
+            Http2Windows::CLIENTS
+        }
+    }
+
+    /// Whether the connection is a node's whose principal has since lost ClusterAction.
+    pub(super) fn is_revoked(&self) -> bool {
+        let both = self.port.services.nodes.as_ref().zip(self.node_login.get());
+        both.is_some_and(|(nodes, login)| nodes.policy.check_node(&self.peer, login.as_ref()).is_err())
+    }
+
+    /// Handlers find the peer's address ([`ConnectInfo`]) and [`Principal`] in the request's extensions.
+    pub(super) async fn handle(&self, mut request: Request<Incoming>) -> Response<Body> {
+        request.extensions_mut().insert(ConnectInfo(self.peer.address));
+        request.extensions_mut().insert(self.peer.principal.clone());
+        let services = &self.port.services;
+        let is_for_nodes = services.nodes.is_some()
+            && (self.admission.is_node() || self.login.is_some() || is_node_request(&request));
+        let client = self.admission.client(services, &self.peer);
+        match (client, &services.nodes) {
+            (Ok(clients), _) if !is_for_nodes => {
+                self.admission.pace(services).await;
+                self.call(&clients.web, request).await
+            }
+            (Err(reason), _) if !is_for_nodes && services.clients.is_some() && !is_page(&request) => {
+                self.port.log_rejected_client(self.peer.address, &reason);
+                rejection(reason, is_grpc(&request))
+            }
+            (_, Some(nodes)) => self.handle_node_request(nodes, request).await,
+            (_, None) => StatusCode::NOT_FOUND.into_response(),
+        }
+    }
+
+    async fn handle_node_request(
+        &self,
+        nodes: &NodeServices,
+        mut request: Request<Incoming>,
+    ) -> Response<Body> {
+        // Orchestrators must always be able to probe a node's health.
+        if ["/livez", "/readyz"].contains(&request.uri().path()) {
+            return self.call(&nodes.web, request).await;
+        }
+        let (policy, peer) = (&nodes.policy, &self.peer);
+        let login = match &self.login {
+            Some(login) => Some(login.clone()),
+            None => {
+                policy
+                    .basic_login(peer, request.headers().get(header::AUTHORIZATION))
+                    .await
+            }
+        };
+        let is_metrics = is_page(&request);
+        let allowed = if is_metrics {
+            policy.authenticate(peer, login.as_ref()).map(drop)
+        } else {
+            if peer.membership == Membership::Plain {
+                self.plain.get_or_init(PlainConnection::new);
+            }
+            policy.check_node(peer, login.as_ref())
+        };
+        if let Err(denial) = allowed {
+            if let Some(turn) = self.port.denials.may_log() {
+                let path = request.uri().path();
+                warn!(peer = %peer.address, path, reason = %denial, "a request to the internal port was denied{turn}");
+            }
+            return denial.into_response(is_grpc(&request));
+        }
+        if let Some(login) = &login {
+            request.extensions_mut().insert(login.clone());
+        }
+        if !is_metrics && request.version() == Version::HTTP_2 && is_grpc(&request) {
+            self.node_login.get_or_init(|| login);
+            self.admission.become_node();
+        }
+        self.call(&nodes.web, request).await
+    }
+
+    async fn call(&self, router: &Router, request: Request<Incoming>) -> Response<Body> {
+        let call = TowerToHyperService::new(router.clone()).call(request);
+        let response: Result<_, Infallible> = self.peer.membership.answer(call).await;
+        response.unwrap_or_else(|never| match never {})
+    }
+}
+
+fn rejection(reason: NotAClient, is_grpc: bool) -> Response<Body> {
+    match reason {
+        NotAClient::Denied(denial) => Denial::into_response(denial, is_grpc),
+        reason if is_grpc => Status::unavailable(reason.to_string()).into_http(),
+        reason => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
+    }
+}
+
+fn is_node_request<B>(request: &Request<B>) -> bool {
+    let Some(method) = request.uri().path().strip_prefix("/ottla.v1.") else {
+        return false;
+    };
+    request.headers().contains_key(HELLO_HEADER)
+        || !PUBLIC_SERVICES.iter().any(|name| method.starts_with(name))
+}
+
+/// Whether the request is for a page that both sets of services have.
+fn is_page<B>(request: &Request<B>) -> bool {
+    ["/livez", "/readyz", "/metrics"].contains(&request.uri().path())
+}
+
+fn is_grpc<B>(request: &Request<B>) -> bool {
+    let content_type = request.headers().get(header::CONTENT_TYPE);
+    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// Counts a connection while it lives.
+#[derive(Debug)]
+struct PlainConnection;
+
+impl PlainConnection {
+    fn new() -> Self {
+        metrics::gauge!(metric_names::PLAIN_NODE_CONNECTIONS).increment(1);
+        Self
+    }
+}
+
+impl Drop for PlainConnection {
+    fn drop(&mut self) {
+        metrics::gauge!(metric_names::PLAIN_NODE_CONNECTIONS).decrement(1);
+    }
+}
