@@ -4,15 +4,131 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use anyhow::Context;
+use security::jaas::module_for;
+use security::tls::{ClientTlsSettings, KeyStore, StorePasswords, TrustStore};
+use security::{Secret, SecurityProtocol};
 
 use super::providers::resolve_placeholders;
+use crate::jaas_file::{JAAS_FILE_KEY, JaasSource, jvm_options};
 
-/// Reads the file, and resolves its placeholders.
+/// Where commands connect if neither `--bootstrap-server` nor the file names a broker.
+pub const DEFAULT_BOOTSTRAP_SERVER: &str = "localhost:9092";
+
+/// Reads the file, resolves its placeholders and trims its values. If it needs a login and has no `sasl.jaas.config`, that
+/// key is taken from the `KafkaClient` section of the JAAS file.
 pub fn read_client_properties(file: &Path) -> anyhow::Result<HashMap<String, String>> {
     let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    let properties = java_properties::read(&*text)
+    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
+    let properties = java_properties::read(text)
         .with_context(|| format!("{} is not a properties file", file.display()))?;
-    let mut properties = properties.into_iter().collect();
+    let trim = |(key, value): (String, String)| (key, value.trim().to_owned());
+    let mut properties = properties.into_iter().map(trim).collect();
     resolve_placeholders(&mut properties).with_context(|| file.display().to_string())?;
-    Ok(properties.into_iter().collect())
+    let mut properties = properties.into_iter().map(trim).collect();
+    add_jaas_login(&mut properties, &jvm_options(|name| std::env::var(name).ok()))?;
+    Ok(properties)
+}
+
+fn add_jaas_login(properties: &mut HashMap<String, String>, jvm_options: &str) -> anyhow::Result<()> {
+    let protocol = value(properties, "security.protocol").and_then(SecurityProtocol::from_name);
+    if !protocol.is_some_and(SecurityProtocol::has_sasl) || value(properties, "sasl.jaas.config").is_some() {
+        return Ok(());
+    }
+    let Some(source) = JaasSource::find(value(properties, JAAS_FILE_KEY), jvm_options) else {
+        return Ok(());
+    };
+    let mechanism = value(properties, "sasl.mechanism").unwrap_or("GSSAPI");
+    if let Some(module) = module_for(
+        source.read()?.section("KafkaClient").unwrap_or_default(),
+        mechanism,
+    ) {
+        properties.insert(
+            "sasl.jaas.config".to_owned(),
+            module.to_config().expose().to_owned(),
+        );
+    }
+    Ok(())
+}
+
+/// `flag` (which is `--bootstrap-server`), or else the file's `bootstrap.servers`, or else the default. As in Kafka, an address
+/// in the file may begin with a listener's name.
+pub fn bootstrap_servers(flag: Option<&str>, configured: Option<&str>) -> String {
+    match (flag, configured.filter(|list| !list.is_empty())) {
+        (Some(flag), _) => flag.to_owned(),
+        (None, Some(list)) => {
+            let addresses = list
+                .split(',')
+                .filter_map(|entry| entry.trim().rsplit("://").next());
+            addresses.collect::<Vec<_>>().join(",")
+        }
+        (None, None) => DEFAULT_BOOTSTRAP_SERVER.to_owned(),
+    }
+}
+
+/// The `ssl.*` keys. Without a trust store, the system's is used.
+pub(crate) fn tls_settings(properties: &HashMap<String, String>) -> ClientTlsSettings {
+    let secret = |key: &str| value(properties, key).map(Secret::new);
+    let file = |key: &str| value(properties, key).map(Into::into);
+    let trust = file("ssl.truststore.location").map(TrustStore::File);
+    let trust = trust.or_else(|| secret("ssl.truststore.certificates").map(TrustStore::Inline));
+    let algorithm = properties.get("ssl.endpoint.identification.algorithm");
+    ClientTlsSettings {
+        keys: match (
+            secret("ssl.keystore.key"),
+            secret("ssl.keystore.certificate.chain"),
+        ) {
+            (Some(key), Some(chain)) => Some(KeyStore::Inline { key, chain }),
+            _ => file("ssl.keystore.location").map(KeyStore::File),
+        },
+        trust: trust.unwrap_or(TrustStore::System),
+        passwords: StorePasswords {
+            key_store: secret("ssl.keystore.password"),
+            key: secret("ssl.key.password"),
+            trust_store: secret("ssl.truststore.password"),
+        },
+        verify_host_name: !algorithm.is_some_and(String::is_empty),
+    }
+}
+
+/// A value that is set and not empty.
+fn value<'a>(properties: &'a HashMap<String, String>, key: &str) -> Option<&'a str> {
+    properties
+        .get(key)
+        .map(String::as_str)
+        .filter(|value| !value.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_flag_overrides_the_bootstrap_servers_of_the_file() {
+        assert_eq!(bootstrap_servers(Some("a:1"), Some("b:2")), "a:1");
+        assert_eq!(bootstrap_servers(None, Some("SSL://b:2, c:3")), "b:2,c:3");
+        assert_eq!(bootstrap_servers(None, Some("")), DEFAULT_BOOTSTRAP_SERVER);
+    }
+
+    #[test]
+    fn the_jaas_file_supplies_only_a_missing_login() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "KafkaServer { PlainLoginModule required username=s; }; KafkaClient { PlainLoginModule required username=c; };";
+        std::fs::write(&file, text).unwrap();
+        let login = |protocol: &str, own: &str| {
+            let properties = [
+                ("security.protocol", protocol),
+                ("sasl.mechanism", "PLAIN"),
+                ("sasl.jaas.config", own),
+            ];
+            let mut properties = properties
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .into();
+            let options = format!("-Djava.security.auth.login.config=={}", file.path().display());
+            add_jaas_login(&mut properties, &options).unwrap();
+            properties["sasl.jaas.config"].clone()
+        };
+        assert!(login("SASL_SSL", "").contains(r#""username"="c""#));
+        assert_eq!(login("SASL_SSL", "own"), "own");
+        assert_eq!(login("SSL", ""), "");
+    }
 }

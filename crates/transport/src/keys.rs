@@ -10,14 +10,15 @@ use rustls::sign::{CertifiedKey, SigningKey};
 use x509_parser::oid_registry::OID_KEY_TYPE_EC_PUBLIC_KEY;
 
 use crate::material::{TlsError, provider};
-use crate::source::{Source, Texts};
+use crate::source::{TlsFileContents, TlsMaterialSource};
 use crate::validation::{
-    Usage, check_dates, check_usage, has_signed, invalid, is_issuer, parse, unix_seconds,
+    CertificateUsage, check_dates, check_usage, has_signed, invalid, is_issuer, parse, unix_seconds,
 };
 use crate::{Certificate, CertificateProblem, StoreContents};
 
 /// A private key with its certificates.
 pub(crate) struct KeyEntry {
+    /// As the store has it, which is a form that OpenSSL reads.
     pub(crate) key: PrivateKeyDer<'static>,
     /// The signer, and the chain in the order that TLS requires.
     pub(crate) certified: Arc<CertifiedKey>,
@@ -27,7 +28,11 @@ pub(crate) struct KeyEntry {
 
 impl KeyEntry {
     /// The usable entries, with the best one for `usage` first. Empty only if no key store is configured.
-    pub(crate) fn read(source: &Source, texts: &Texts, usage: Usage) -> Result<Vec<Self>, TlsError> {
+    pub(crate) fn read(
+        source: &TlsMaterialSource,
+        texts: &TlsFileContents,
+        usage: CertificateUsage,
+    ) -> Result<Vec<Self>, TlsError> {
         let Some(bytes) = &texts.keys else {
             return Ok(Vec::new());
         };
@@ -70,25 +75,22 @@ impl KeyEntry {
         let completed = all
             .iter()
             .filter_map(|certificate| with_public_key(key, certificate));
-        let loaded = [key.clone_key()].into_iter().chain(completed).find_map(|key| {
-            let signer = loader.load_private_key(key.clone_key()).ok()?;
-            Some((key, signer))
-        });
-        let (key, signer) =
-            loaded.ok_or_else(|| invalid(place, &all[0], CertificateProblem::UnsupportedKey))?;
+        let mut forms = [key.clone_key()].into_iter().chain(completed);
+        let signer = forms.find_map(|form| loader.load_private_key(form).ok());
+        let signer = signer.ok_or_else(|| invalid(place, &all[0], CertificateProblem::UnsupportedKey))?;
         let Some(own) = all.iter().position(|der| has_key(der, &*signer)) else {
             read(&all[0])?;
             return Err(invalid(place, &all[0], CertificateProblem::KeyMismatch));
         };
         Ok(Self {
-            key,
+            key: key.clone_key(),
             certificate: read(&all[own])?,
             certified: Arc::new(CertifiedKey::new(chain_of(&all[own], all), signer)),
         })
     }
 
     /// The sort key among several entries, with the most serious drawback first.
-    fn drawbacks(&self, usage: Usage, now: i64) -> [bool; 5] {
+    fn drawbacks(&self, usage: CertificateUsage, now: i64) -> [bool; 5] {
         let leaf = &self.certified.cert[0];
         [
             check_usage(leaf, usage).is_err(),

@@ -8,32 +8,37 @@ use tonic::{Code, Response, Status};
 use transport::{ConnectFailure, Dialer};
 
 use super::login::{AuthenticatedChannel, is_unsupported};
-use super::{Admin, ClientConfig};
+use super::{AuthenticatedAdminClient, ClientConfig};
 use crate::address::parse_address;
 
 /// For DNS, TCP and TLS together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than a broker's own timeout for the requests that it sends to other nodes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-const LARGEST_ANSWER: usize = 64 << 20;
+const LARGEST_RESPONSE: usize = 64 << 20;
 
 /// The options for connecting to the cluster.
 #[derive(Debug, clap::Args)]
-pub(super) struct Bootstrap {
+pub(super) struct BootstrapOptions {
     /// Client ports of one or more brokers, as host:port,host:port.
-    #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER", default_value = "localhost:9092")]
-    bootstrap_server: String,
+    /// [default: bootstrap.servers of --command-config, or else localhost:9092]
+    #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER")]
+    bootstrap_server: Option<String>,
     /// A client properties file for a secured cluster, as used by Kafka's tools (security.protocol,
     /// ssl.truststore.location, sasl.mechanism, sasl.jaas.config).
     #[arg(long, value_name = "FILE", env = "OTTLA_COMMAND_CONFIG")]
     command_config: Option<PathBuf>,
 }
 
-impl Bootstrap {
+impl BootstrapOptions {
     /// The bootstrap addresses without duplicates. Fails if there are none.
-    pub(super) fn addresses(&self) -> anyhow::Result<Vec<String>> {
+    pub(super) fn addresses(&self, config: &ClientConfig) -> anyhow::Result<Vec<String>> {
         let mut addresses = Vec::new();
-        let entries = self.bootstrap_server.split(',').map(str::trim);
+        let servers = crate::client_file::bootstrap_servers(
+            self.bootstrap_server.as_deref(),
+            config.bootstrap_servers.as_deref(),
+        );
+        let entries = servers.split(',').map(str::trim);
         for entry in entries.filter(|entry| !entry.is_empty()) {
             let parsed = parse_address(entry).context("--bootstrap-server")?;
             ensure!(
@@ -59,7 +64,10 @@ impl Bootstrap {
 }
 
 /// A client of the broker at `address`, or the exact reason why there is none.
-pub(super) async fn connect(config: &ClientConfig, address: &str) -> Result<Admin, ConnectFailure> {
+pub(super) async fn connect(
+    config: &ClientConfig,
+    address: &str,
+) -> Result<AuthenticatedAdminClient, ConnectFailure> {
     config
         .dialer
         .check(address, tokio::time::Instant::now() + CONNECT_TIMEOUT)
@@ -67,12 +75,12 @@ pub(super) async fn connect(config: &ClientConfig, address: &str) -> Result<Admi
     let endpoint = Dialer::endpoint(address).map_err(|error| ConnectFailure::Other(error.to_string()))?;
     let channel = AuthenticatedChannel::new(config.dialer.connect_lazy(&endpoint), config.login.clone());
     let client = AdminClient::new(channel);
-    Ok(client.max_decoding_message_size(LARGEST_ANSWER))
+    Ok(client.max_decoding_message_size(LARGEST_RESPONSE))
 }
 
 /// Whether this broker has lost the controllers or does not respond. It is checked before the command runs, because a command
 /// that has made some of its calls cannot be repeated elsewhere.
-pub(super) async fn should_try_another(client: &mut Admin) -> bool {
+pub(super) async fn should_try_another(client: &mut AuthenticatedAdminClient) -> bool {
     match call(client.describe_listener(DescribeListenerRequest {})).await {
         Ok(listener) => listener.stale_metadata,
         // Includes UNAVAILABLE, which a broker returns if its stale metadata lacks the user.
@@ -89,16 +97,16 @@ pub(super) async fn should_try_another(client: &mut Admin) -> bool {
 /// Why a gRPC call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum CallError {
-    #[error("the node is of an earlier release, is still opening its logs, or is not a broker")]
+    #[error("the node runs an older release, is still opening its logs, or is not a broker")]
     Unimplemented,
-    #[error("the login is missing or wrong")]
+    #[error("the credentials are missing or wrong")]
     Unauthenticated,
     /// The broker does not offer the SASL mechanism of the client.
     #[error("{0}")]
     Mechanism(String),
-    #[error("it needs the ACL DESCRIBE on the cluster")]
+    #[error("the DESCRIBE permission on the cluster is required")]
     Denied,
-    #[error("there is no answer")]
+    #[error("the node does not respond")]
     TimedOut,
     #[error("{0}")]
     Other(String),
@@ -108,9 +116,9 @@ pub(super) enum CallError {
 pub(super) async fn call<T>(
     pending: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, CallError> {
-    let answer = tokio::time::timeout(CALL_TIMEOUT, pending).await;
-    let answer = answer.map_err(|_| CallError::TimedOut)?;
-    answer
+    let response = tokio::time::timeout(CALL_TIMEOUT, pending).await;
+    let response = response.map_err(|_| CallError::TimedOut)?;
+    response
         .map(Response::into_inner)
         .map_err(|status| match status.code() {
             _ if is_unsupported(&status) => CallError::Mechanism(status.message().to_owned()),
@@ -122,7 +130,7 @@ pub(super) async fn call<T>(
 }
 
 /// Runs a command to completion without waiting for abandoned DNS lookups.
-pub(super) fn block_on<T>(command: impl Future<Output = T>) -> anyhow::Result<T> {
+pub(crate) fn block_on<T>(command: impl Future<Output = T>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
     let result = runtime.block_on(command);
@@ -137,7 +145,7 @@ mod tests {
     use tonic::transport::Server;
     use tonic::transport::server::TcpIncoming;
 
-    use super::super::{Format, Target};
+    use super::super::{ConnectionArgs, OutputFormat};
     use super::*;
 
     /// Serves DescribeListener, or rejects it if `stale` is `None`. Other calls fail with `name` as the message.
@@ -173,9 +181,9 @@ mod tests {
             (format!("{stale},{restarted},{healthy}"), "healthy"),
             (format!("{stale},{restarted}"), "stale"),
         ] {
-            let target = Target {
-                bootstrap_server,
-                output: Format::Table,
+            let target = ConnectionArgs {
+                bootstrap_server: Some(bootstrap_server),
+                output: OutputFormat::Table,
                 command_config: None,
             };
             let mut client = target.connect().await.expect("a broker");

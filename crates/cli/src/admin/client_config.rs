@@ -4,21 +4,19 @@ use std::{collections::HashMap, fs, path::Path, sync::Arc};
 
 use anyhow::{Context, bail};
 use security::SecurityProtocol;
-use security::{
-    Secret,
-    jaas::LoginModule,
-    sasl::Mechanism,
-    tls::{KeyStore, TrustStore},
-};
+use security::{Secret, jaas::LoginModule, sasl::SaslMechanism};
 use transport::{ClientTls, Dialer};
 
-use super::login::{ALLOW_CLEARTEXT, Fallback, Login, ScramLogin, authorization, basic};
+use super::login::{ALLOW_CLEARTEXT, BasicAuthFallback, LoginCredentials, ScramLogin, authorization, basic};
+use crate::client_file::tls_settings;
 
-/// What a connection needs besides an address.
+/// What a connection needs.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ClientConfig {
-    pub(super) dialer: Dialer,
-    pub(super) login: Login,
+pub(crate) struct ClientConfig {
+    /// `bootstrap.servers`.
+    pub(super) bootstrap_servers: Option<String>,
+    pub(crate) dialer: Dialer,
+    pub(super) login: LoginCredentials,
     pub(super) security: ClientSecurity,
 }
 
@@ -26,7 +24,7 @@ pub(super) struct ClientConfig {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClientSecurity {
     pub(super) protocol: SecurityProtocol,
-    pub(super) mechanism: Option<Mechanism>,
+    pub(super) mechanism: Option<SaslMechanism>,
 }
 
 impl Default for ClientSecurity {
@@ -40,9 +38,10 @@ impl Default for ClientSecurity {
 
 impl ClientConfig {
     /// Reads a properties file. Keys unrelated to security are ignored, so a file for Kafka's tools works unchanged.
-    pub(super) fn read(file: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn read(file: &Path) -> anyhow::Result<Self> {
         let properties = crate::client_file::read_client_properties(file)?;
-        Self::of(&properties).with_context(|| format!("{} does not fit", file.display()))
+        Self::of(&properties)
+            .with_context(|| format!("{} is not a valid client configuration", file.display()))
     }
 
     fn of(properties: &HashMap<String, String>) -> anyhow::Result<Self> {
@@ -53,77 +52,66 @@ impl ClientConfig {
             bail!("security.protocol={protocol} is none of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL");
         };
         let mechanism = properties.get("sasl.mechanism").filter(|_| protocol.has_sasl());
-        let mechanism = mechanism.and_then(|name| Mechanism::from_name(name.trim()));
+        let mechanism = mechanism.and_then(|name| SaslMechanism::from_name(name.trim()));
         Ok(Self {
+            bootstrap_servers: properties.get("bootstrap.servers").cloned(),
             security: ClientSecurity { protocol, mechanism },
             dialer: if protocol.has_tls() {
-                tls(properties)?
+                Dialer::tls(Arc::new(ClientTls::with_settings(&tls_settings(properties))?))
             } else {
                 Dialer::plain()
             },
             login: if protocol.has_sasl() {
                 login(properties, protocol)?
             } else {
-                Login::default()
+                LoginCredentials::default()
             },
         })
     }
 }
 
-fn tls(properties: &HashMap<String, String>) -> anyhow::Result<Dialer> {
-    let secret = |key: &str| properties.get(key).map(|text| Secret::new(text.as_str()));
-    let file = |key: &str| properties.get(key).map(Into::into);
-    let trust = file("ssl.truststore.location").map(TrustStore::File);
-    let trust = trust.or_else(|| secret("ssl.truststore.certificates").map(TrustStore::Inline));
-    let trust = trust.context(
-        "no trusted CA is configured: set ssl.truststore.location to a PEM file with the CA's certificate",
-    )?;
-    let keys = match (
-        secret("ssl.keystore.key"),
-        secret("ssl.keystore.certificate.chain"),
-    ) {
-        (Some(key), Some(chain)) => Some(KeyStore::Inline { key, chain }),
-        _ => file("ssl.keystore.location").map(KeyStore::File),
-    };
-    Ok(Dialer::tls(Arc::new(ClientTls::new(keys, trust)?)))
-}
-
-fn fallback(properties: &HashMap<String, String>, protocol: SecurityProtocol) -> anyhow::Result<Fallback> {
+fn fallback(
+    properties: &HashMap<String, String>,
+    protocol: SecurityProtocol,
+) -> anyhow::Result<BasicAuthFallback> {
     let allowed = properties
         .get(ALLOW_CLEARTEXT)
         .map(|text| text.trim().to_ascii_lowercase());
     Ok(match allowed.as_deref() {
-        None | Some("true" | "false") if protocol.has_tls() => Fallback::Always,
-        None | Some("false") => Fallback::Never,
-        Some("true") => Fallback::ToOldBrokers,
+        None | Some("true" | "false") if protocol.has_tls() => BasicAuthFallback::Always,
+        None | Some("false") => BasicAuthFallback::Never,
+        Some("true") => BasicAuthFallback::ToOldBrokers,
         Some(other) => bail!("{ALLOW_CLEARTEXT}={other} is neither true nor false"),
     })
 }
 
-fn login(properties: &HashMap<String, String>, protocol: SecurityProtocol) -> anyhow::Result<Login> {
+fn login(
+    properties: &HashMap<String, String>,
+    protocol: SecurityProtocol,
+) -> anyhow::Result<LoginCredentials> {
     let name = properties.get("sasl.mechanism").map_or("", |name| name.trim());
-    match Mechanism::from_name(name) {
-        Some(mechanism @ (Mechanism::Plain | Mechanism::Scram(_))) => {
+    match SaslMechanism::from_name(name) {
+        Some(mechanism @ (SaslMechanism::Plain | SaslMechanism::Scram(_))) => {
             let text = properties
                 .get("sasl.jaas.config")
-                .context("sasl.jaas.config is not set")?;
+                .context("sasl.jaas.config is not set: set it, or name a JAAS file whose KafkaClient section has this mechanism's module")?;
             let module = LoginModule::parse(text).context("sasl.jaas.config")?;
             let option = |key: &str| {
                 let value = module.options.get(key).map(Secret::expose);
                 value.with_context(|| format!("sasl.jaas.config has no {key}"))
             };
             let (user, password) = (option("username")?, Secret::new(option("password")?));
-            let Mechanism::Scram(mechanism) = mechanism else {
-                return basic(user, &password).map(Login::Header);
+            let SaslMechanism::Scram(mechanism) = mechanism else {
+                return basic(user, &password).map(LoginCredentials::Header);
             };
-            Ok(Login::Scram(Arc::new(ScramLogin {
+            Ok(LoginCredentials::Scram(Arc::new(ScramLogin {
                 mechanism,
                 user: user.to_owned(),
                 password,
                 fallback: fallback(properties, protocol)?,
             })))
         }
-        Some(Mechanism::OAuthBearer) => {
+        Some(SaslMechanism::OAuthBearer) => {
             let key = "sasl.oauthbearer.token.endpoint.url";
             let file = properties
                 .get(key)
@@ -132,11 +120,11 @@ fn login(properties: &HashMap<String, String>, protocol: SecurityProtocol) -> an
             // file:/path and file:///path are the same.
             let file = file.strip_prefix("//").unwrap_or(file);
             let token = fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
-            authorization(&format!("Bearer {}", token.trim())).map(Login::Header)
+            authorization(&format!("Bearer {}", token.trim())).map(LoginCredentials::Header)
         }
         None => bail!(
             "sasl.mechanism={name} is none of {}",
-            Mechanism::ALL.map(Mechanism::name).join(", ")
+            SaslMechanism::ALL.map(SaslMechanism::name).join(", ")
         ),
     }
 }
@@ -170,17 +158,20 @@ mod tests {
             config.map(|config| config.login)
         };
         let plain = login("PLAIN", "false").expect("a login");
-        assert!(matches!(&plain, Login::Header(value) if value == "Basic YWxpY2U6R2VoZWlt"));
+        assert!(matches!(&plain, LoginCredentials::Header(value) if value == "Basic YWxpY2U6R2VoZWlt"));
         assert!(!format!("{plain:?}").contains("YWxp"));
-        for (allowed, expected) in [("false", Fallback::Never), ("true", Fallback::ToOldBrokers)] {
+        for (allowed, expected) in [
+            ("false", BasicAuthFallback::Never),
+            ("true", BasicAuthFallback::ToOldBrokers),
+        ] {
             let scram = login("SCRAM-SHA-256", allowed).expect("a login");
-            assert!(matches!(&scram, Login::Scram(login) if login.fallback == expected));
+            assert!(matches!(&scram, LoginCredentials::Scram(login) if login.fallback == expected));
             assert!(!format!("{scram:?}").contains("Geheim"));
         }
         login("SCRAM-SHA-256", "yes").expect_err("not a boolean");
         assert!(matches!(
             of(&[("client.id", "me")]).expect("valid").login,
-            Login::None
+            LoginCredentials::None
         ));
     }
 
@@ -189,7 +180,13 @@ mod tests {
         let sasl = ("security.protocol", "SASL_PLAINTEXT");
         for (config, word) in [
             (vec![("security.protocol", "TLS")], "SASL_SSL"),
-            (vec![("security.protocol", "SSL")], "ssl.truststore.location"),
+            (
+                vec![
+                    ("security.protocol", "SSL"),
+                    ("ssl.truststore.location", "/absent.jks"),
+                ],
+                "/absent.jks",
+            ),
             (vec![sasl], "sasl.mechanism"),
             (vec![sasl, ("sasl.mechanism", "PLAIN")], "sasl.jaas.config"),
             (vec![sasl, ("sasl.mechanism", "OAUTHBEARER")], "file:"),

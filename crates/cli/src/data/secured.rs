@@ -1,52 +1,28 @@
 //! Translates the security properties of Kafka's tools into librdkafka settings.
 
-use std::{collections::HashMap, path::Path};
+use std::collections::HashMap;
 
-use anyhow::{Context, bail};
-use rdkafka::ClientConfig;
-use security::{Secret, jaas::LoginModule};
+use anyhow::Context;
+use security::tls::{ClientTlsSettings, KeyStore, TrustStore};
+use security::{Secret, SecurityProtocol, jaas::LoginModule};
+use transport::{CertificateProblem, TlsError, key_store_as_pem, trust_store_as_pem};
 
 use super::token;
+use crate::client_file::tls_settings;
 
-/// Java client keys that librdkafka supports under another name, with the same values.
-const RENAMED: [(&str, &str); 7] = [
-    ("ssl.truststore.location", "ssl.ca.location"),
-    ("ssl.truststore.certificates", "ssl.ca.pem"),
-    ("ssl.keystore.certificate.chain", "ssl.certificate.pem"),
-    ("ssl.keystore.key", "ssl.key.pem"),
-    ("ssl.key.password", "ssl.key.password"),
-    ("security.protocol", "security.protocol"),
-    ("sasl.mechanism", "sasl.mechanism"),
-];
+type Settings = Vec<(&'static str, String)>;
 
-/// Applies the file's security settings to `config`. Other keys are ignored, so a file for Kafka's tools works
-/// unchanged.
-pub(super) fn secure(config: &mut ClientConfig, file: &Path) -> anyhow::Result<()> {
-    let properties = crate::client_file::read_client_properties(file)?;
-    let translated = translate(&properties).with_context(|| format!("{} does not fit", file.display()))?;
-    for (key, value) in translated {
-        config.set(key, value);
-    }
-    Ok(())
-}
-
-fn translate(properties: &HashMap<String, String>) -> anyhow::Result<Vec<(&'static str, String)>> {
-    let of = |key: &str| properties.get(key).map(|value| value.trim().to_owned());
-    let mut translated: Vec<_> = RENAMED
+/// librdkafka's equivalents of the security keys. Other keys are ignored, so a file for Kafka's tools works unchanged.
+pub(super) fn translate(properties: &HashMap<String, String>) -> anyhow::Result<Settings> {
+    let of = |key: &str| properties.get(key).filter(|value| !value.is_empty()).cloned();
+    let mut translated: Vec<_> = ["security.protocol", "sasl.mechanism"]
         .into_iter()
-        .filter_map(|(java, ours)| Some((ours, of(java)?)))
+        .filter_map(|key| Some((key, of(key)?)))
         .collect();
-    // One file has the key and its certificates.
-    if let Some(file) = of("ssl.keystore.location") {
-        translated.extend([
-            ("ssl.certificate.location", file.clone()),
-            ("ssl.key.location", file),
-        ]);
-    }
-    for store in ["ssl.keystore.type", "ssl.truststore.type"] {
-        if let Some(kind) = of(store).filter(|kind| !kind.eq_ignore_ascii_case("PEM")) {
-            bail!("{store}={kind}: only PEM stores can be read");
-        }
+    // Without the key, `-X security.protocol` may still enable TLS.
+    let protocol = of("security.protocol").and_then(|name| SecurityProtocol::from_name(&name));
+    if protocol.is_none_or(SecurityProtocol::has_tls) {
+        translated.extend(tls(&tls_settings(properties))?);
     }
     if let Some(text) = of("sasl.jaas.config") {
         let module = LoginModule::parse(&text).context("sasl.jaas.config")?;
@@ -65,6 +41,53 @@ fn translate(properties: &HashMap<String, String>) -> anyhow::Result<Vec<(&'stat
     Ok(translated)
 }
 
+/// librdkafka reads no JKS and no legacy PKCS12, so it gets the stores as PEM, in memory.
+fn tls(settings: &ClientTlsSettings) -> Result<Settings, TlsError> {
+    let mut translated = Vec::new();
+    match &settings.trust {
+        TrustStore::System => {}
+        TrustStore::File(path) if path.is_dir() => {
+            translated.push(("ssl.ca.location", path.display().to_string()))
+        }
+        store => translated.push(("ssl.ca.pem", trust_store_as_pem(store, &settings.passwords)?)),
+    }
+    if let Some(store) = &settings.keys {
+        let (key, chain) = match (key_store_as_pem(store, &settings.passwords), store) {
+            (Ok((key, chain)), _) => (
+                ("ssl.key.pem", key.expose().to_owned()),
+                ("ssl.certificate.pem", chain),
+            ),
+            // OpenSSL supports more key types than rustls, such as P-521.
+            (
+                Err(TlsError::Invalid {
+                    problem: CertificateProblem::UnsupportedKey,
+                    ..
+                }),
+                KeyStore::File(path),
+            ) => {
+                let path = path.display().to_string();
+                (
+                    ("ssl.key.location", path.clone()),
+                    ("ssl.certificate.location", path),
+                )
+            }
+            (Err(error), _) => return Err(error),
+        };
+        translated.extend([key, chain]);
+    }
+    translated.extend(
+        settings
+            .passwords
+            .key
+            .iter()
+            .map(|password| ("ssl.key.password", password.expose().to_owned())),
+    );
+    if !settings.verify_host_name {
+        translated.push(("ssl.endpoint.identification.algorithm", "none".to_owned()));
+    }
+    Ok(translated)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -75,8 +98,8 @@ mod tests {
             r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b";"#;
         let properties = [
             ("security.protocol", "SASL_SSL"),
-            ("ssl.truststore.location", "/ca.pem"),
-            ("ssl.keystore.location", "/me.pem"),
+            ("ssl.truststore.location", "/"),
+            ("ssl.endpoint.identification.algorithm", ""),
             ("sasl.mechanism", "PLAIN"),
             ("sasl.jaas.config", jaas),
             ("group.id", "passed over"),
@@ -89,16 +112,15 @@ mod tests {
             ("sasl.password", "b"),
             ("sasl.username", "a"),
             ("security.protocol", "SASL_SSL"),
-            ("ssl.ca.location", "/ca.pem"),
-            ("ssl.certificate.location", "/me.pem"),
-            ("ssl.key.location", "/me.pem"),
+            ("ssl.ca.location", "/"),
+            ("ssl.endpoint.identification.algorithm", "none"),
         ];
         let translated: Vec<_> = translated
             .iter()
             .map(|(key, value)| (*key, value.as_str()))
             .collect();
         assert_eq!(translated, expected);
-        let store = HashMap::from([("ssl.truststore.type".to_owned(), "JKS".to_owned())]);
-        translate(&store).expect_err("a Java key store");
+        let store = HashMap::from([("ssl.truststore.location".to_owned(), "/absent.jks".to_owned())]);
+        translate(&store).expect_err("a missing store");
     }
 }

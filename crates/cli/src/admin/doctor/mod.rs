@@ -1,6 +1,6 @@
 //! `ottla doctor`: connects as a client does, asks every node, and says what is wrong and what to do.
 //!
-//! `gather` does all I/O and yields an `Observation`; `judge` is a pure function from that to a `Report`.
+//! `gather` does all I/O and yields an `Observation`; `validate` is a pure function from that to a `Report`.
 
 mod checks;
 mod gather;
@@ -9,18 +9,18 @@ mod report;
 
 use std::{io::Write, process::ExitCode, time::Duration};
 
-use super::bootstrap::{Bootstrap, block_on};
-use checks::judge;
+use super::bootstrap::{BootstrapOptions, block_on};
+use checks::validate;
 use gather::gather;
-use report::{Report, Verdict};
+use report::{DoctorReport, HealthVerdict};
 
 use crate::printable::eprint_line;
 
 /// The arguments of `ottla doctor`.
 #[derive(Debug, clap::Args)]
-pub struct Doctor {
+pub struct DoctorArgs {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapOptions,
     /// Print the report as one JSON object.
     #[arg(long)]
     json: bool,
@@ -30,7 +30,7 @@ pub struct Doctor {
     interval: u64,
 }
 
-impl Doctor {
+impl DoctorArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> ExitCode {
         match self.examine() {
@@ -47,20 +47,21 @@ impl Doctor {
             // Other commands fail with exit code 1, but here 1 means that the cluster has a problem.
             Err(error) => {
                 eprint_line!("ottla: {}", crate::error_message(&error));
-                Verdict::Unknown.into()
+                HealthVerdict::Unknown.into()
             }
         }
     }
 
-    fn examine(&self) -> anyhow::Result<Report> {
-        let (addresses, config) = (self.bootstrap.addresses()?, self.bootstrap.client_config()?);
+    fn examine(&self) -> anyhow::Result<DoctorReport> {
+        let config = self.bootstrap.client_config()?;
+        let addresses = self.bootstrap.addresses(&config)?;
         block_on(async {
-            let first = judge(&gather(&config, &addresses).await);
-            if first.verdict() == Verdict::Healthy {
+            let first = validate(&gather(&config, &addresses).await);
+            if first.verdict() == HealthVerdict::Healthy {
                 return first;
             }
             tokio::time::sleep(Duration::from_secs(self.interval)).await;
-            judge(&gather(&config, &addresses).await).confirmed_by(&first)
+            validate(&gather(&config, &addresses).await).confirmed_by(&first)
         })
     }
 }

@@ -20,31 +20,33 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow, ensure};
 use tokio::sync::watch;
 
-use super::bootstrap::{Bootstrap, block_on};
+use super::bootstrap::{BootstrapOptions, block_on};
 use crate::printable::printable;
-use connection::Brokers;
-use snapshot::Snapshot;
-use terminal::{Event, Terminal};
-use view::View;
+use connection::BrokerCandidates;
+use snapshot::ClusterSnapshot;
+use terminal::{Terminal, TerminalEvent};
+use view::ViewState;
 
 /// The age of the data is on the screen, and grows while nothing else happens.
 const REDRAW: Duration = Duration::from_secs(1);
 
 /// The arguments of `ottla top`.
 #[derive(Debug, clap::Args)]
-pub struct Top {
+pub struct TopArgs {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapOptions,
     /// The refresh interval in seconds.
     // Brokers have no rates for looks that are more than a minute apart.
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=30))]
     interval: u64,
 }
 
-impl Top {
+impl TopArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let mut brokers = Brokers::new(self.bootstrap.client_config()?, self.bootstrap.addresses()?);
+        let config = self.bootstrap.client_config()?;
+        let addresses = self.bootstrap.addresses(&config)?;
+        let mut brokers = BrokerCandidates::new(config, addresses);
         ensure!(
             stdin().is_terminal() && stdout().is_terminal(),
             "top needs a terminal for its input and output (docker exec -it, ssh -t); in scripts, use \
@@ -53,7 +55,7 @@ impl Top {
         block_on(async {
             let connected = brokers.connection().await;
             connected.map_err(|why| anyhow!("{}; `ottla doctor` says what to do", printable(&why)))?;
-            let (publisher, snapshots) = watch::channel(Snapshot::default());
+            let (publisher, snapshots) = watch::channel(ClusterSnapshot::default());
             tokio::select! {
                 never = poll::run(brokers, Duration::from_secs(self.interval), publisher) => match never {},
                 ended = show(snapshots) => ended.context("cannot use the terminal"),
@@ -62,21 +64,21 @@ impl Top {
     }
 }
 
-async fn show(mut snapshots: watch::Receiver<Snapshot>) -> std::io::Result<ExitCode> {
+async fn show(mut snapshots: watch::Receiver<ClusterSnapshot>) -> std::io::Result<ExitCode> {
     let mut terminal = Terminal::open()?;
-    let mut view = View::default();
+    let mut view = ViewState::default();
     loop {
         terminal
             .draw(|frame| screen::draw(frame, &snapshots.borrow_and_update(), &mut view, Instant::now()))?;
         tokio::select! {
             event = terminal.event() => match event {
-                Event::Key(key) => {
+                TerminalEvent::Key(key) => {
                     if view.press(key).is_break() {
                         return Ok(ExitCode::SUCCESS);
                     }
                 }
-                Event::Resized => {}
-                Event::End(code) => return Ok(code),
+                TerminalEvent::Resized => {}
+                TerminalEvent::End(code) => return Ok(code),
             },
             _ = tokio::time::timeout(REDRAW, snapshots.changed()) => {}
         }
