@@ -1,14 +1,23 @@
 //! `ottla healthcheck`: asks a node whether it is ready, for scripts and containers.
 
+mod port;
+
 use std::{
-    io::{Read, Write},
+    io::{self, Read, Write},
     net::{TcpStream, ToSocketAddrs},
+    path::PathBuf,
     process::ExitCode,
     thread,
     time::{Duration, Instant},
 };
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
+use cli::client_file::DEFAULT_BOOTSTRAP_SERVER;
+use security::tls::{ClientAuth, StorePasswords};
+use transport::HealthCheckTls;
+
+use crate::config::{self, NodeConfig};
+use port::HealthPort;
 
 use cli::printable::print_line;
 
@@ -16,14 +25,23 @@ use cli::printable::print_line;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Asks a node whether it is ready. Exit code 0: it is; 1: it is not, or cannot be reached.
+///
+/// Without an address, the port comes from the node's configuration: --config, the arguments of `ottla server` if that is
+/// process 1, or the environment. TLS is detected, and the node's certificate is not verified.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Healthcheck {
+pub(crate) struct HealthcheckArgs {
     /// A broker's client port, or a controller's internal port. It takes precedence over --bootstrap-server.
     #[arg(long, value_name = "HOST:PORT")]
     address: Option<String>,
     /// Client ports as host:port,host:port. The first one is checked, because each node answers only for itself.
-    #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER", default_value = "localhost:9092")]
-    bootstrap_server: String,
+    #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER")]
+    bootstrap_server: Option<String>,
+    /// The node's properties file. It takes precedence over --bootstrap-server.
+    #[arg(long, short, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The process whose `ottla server` arguments name the configuration.
+    #[arg(long, default_value_t = 1, value_name = "PID")]
+    server_pid: u32,
     /// Check liveness instead of readiness.
     #[arg(long)]
     live: bool,
@@ -35,26 +53,57 @@ pub(crate) struct Healthcheck {
     wait: u64,
 }
 
-impl Healthcheck {
-    fn address(&self) -> &str {
-        let mut addresses = self.bootstrap_server.split(',').map(str::trim);
-        let first = addresses.find(|address| !address.is_empty());
-        self.address.as_deref().or(first).unwrap_or_default()
+impl HealthcheckArgs {
+    /// The address that the user named.
+    fn address(&self) -> Option<&str> {
+        let servers = self.bootstrap_server.as_deref().filter(|_| self.config.is_none());
+        let first = servers.map(|list| {
+            list.split(',')
+                .map(str::trim)
+                .find(|address| !address.is_empty())
+                .unwrap_or_default()
+        });
+        self.address.as_deref().or(first)
+    }
+
+    /// The configuration of the node. An error is reported only if the user named the file.
+    fn node(&self) -> anyhow::Result<Option<NodeConfig>> {
+        let load = || NodeConfig::from_properties(config::load(self.config.as_deref(), &[])?);
+        if self.config.is_some() {
+            return load().map(Some);
+        }
+        // A container's health check runs beside its first process, and has the same environment.
+        let cmdline =
+            std::fs::read_to_string(format!("/proc/{}/cmdline", self.server_pid)).unwrap_or_default();
+        Ok(port::server_arguments(&cmdline)
+            .map_or_else(load, |server| server.node())
+            .ok())
+    }
+
+    fn port(&self) -> anyhow::Result<HealthPort> {
+        let node = self.node()?;
+        Ok(match (self.address(), node.as_ref().and_then(HealthPort::of)) {
+            (None, Some(configured)) => configured,
+            (address, _) => HealthPort::at(address.unwrap_or(DEFAULT_BOOTSTRAP_SERVER), node.as_ref()),
+        })
     }
 
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
+        let port = self.port()?;
         let timeout = Duration::from_millis(self.timeout.max(1));
         let path = if self.live { "/livez" } else { "/readyz" };
         let (began, wait) = (Instant::now(), Duration::from_millis(self.wait));
-        let mut answer = ask(self.address(), path, timeout);
-        while !answer.as_deref().is_ok_and(is_yes) && began.elapsed() < wait {
+        let mut response = ask(&port, path, timeout);
+        while !response.as_deref().is_ok_and(is_yes) && began.elapsed() < wait {
             thread::sleep(RETRY_INTERVAL);
-            answer = ask(self.address(), path, timeout);
+            response = ask(&port, path, timeout);
         }
-        let answer = answer.with_context(|| format!("no response from {}", self.address()))?;
-        let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body.trim());
+        let response = response.with_context(|| format!("no response from {}", port.address))?;
+        let body = response
+            .split_once("\r\n\r\n")
+            .map_or("", |(_, body)| body.trim());
         print_line!("{body}");
-        Ok(if is_yes(&answer) {
+        Ok(if is_yes(&response) {
             ExitCode::SUCCESS
         } else {
             ExitCode::FAILURE
@@ -62,33 +111,77 @@ impl Healthcheck {
     }
 }
 
-fn is_yes(answer: &str) -> bool {
-    answer.split_whitespace().nth(1) == Some("200")
+fn is_yes(response: &str) -> bool {
+    response.split_whitespace().nth(1) == Some("200")
 }
 
-/// Sends one HTTP/1.0 request and reads the response until the connection closes.
-fn ask(address: &str, path: &str, timeout: Duration) -> anyhow::Result<String> {
+/// Returns the HTTP response. If the port closes the connection without one, TLS is tried too, or plaintext after TLS.
+fn ask(port: &HealthPort, path: &str, timeout: Duration) -> anyhow::Result<String> {
+    let address = &port.address;
+    let attempt = |with_tls: bool| {
+        let stream = connect(address, timeout)?;
+        if !with_tls {
+            return get(stream, address, path);
+        }
+        let mutual = port
+            .tls
+            .as_ref()
+            .filter(|tls| tls.client_auth == ClientAuth::Required);
+        let tls = match mutual {
+            Some(tls) => HealthCheckTls::new(Some(tls.keys.clone()), tls.passwords.clone()),
+            None => HealthCheckTls::new(None, StorePasswords::default()),
+        };
+        let host = address
+            .rsplit_once(':')
+            .map_or("", |(host, _)| host.trim_matches(['[', ']']));
+        get(tls?.connect(host, stream)?, address, path)
+    };
+    attempt(port.tls.is_some()).or_else(|error| {
+        let kind = error.downcast_ref::<io::Error>().map(io::Error::kind);
+        if matches!(
+            kind,
+            Some(io::ErrorKind::ConnectionRefused | io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock)
+        ) {
+            return Err(error);
+        }
+        // The TLS error says more, for example that a client certificate is required.
+        attempt(port.tls.is_none()).map_err(|second| if port.tls.is_some() { error } else { second })
+    })
+}
+
+fn connect(address: &str, timeout: Duration) -> anyhow::Result<TcpStream> {
     let mut last = None;
     for resolved in address
         .to_socket_addrs()
         .with_context(|| format!("{address:?} is not host:port"))?
     {
         match TcpStream::connect_timeout(&resolved, timeout) {
-            Ok(mut stream) => {
+            Ok(stream) => {
                 stream.set_read_timeout(Some(timeout))?;
                 stream.set_write_timeout(Some(timeout))?;
-                write!(
-                    stream,
-                    "GET {path} HTTP/1.0\r\nHost: {address}\r\nConnection: close\r\n\r\n"
-                )?;
-                let mut answer = Vec::new();
-                stream.take(64 * 1024).read_to_end(&mut answer)?;
-                return Ok(String::from_utf8_lossy(&answer).into_owned());
+                return Ok(stream);
             }
             Err(error) => last = Some(error),
         }
     }
     Err(last.map_or_else(|| anyhow::anyhow!("{address} resolves to no address"), Into::into))
+}
+
+/// Sends one HTTP/1.0 request and reads the response until the connection closes.
+fn get(mut stream: impl Read + Write, address: &str, path: &str) -> anyhow::Result<String> {
+    stream.write_all(
+        format!("GET {path} HTTP/1.0\r\nHost: {address}\r\nConnection: close\r\n\r\n").as_bytes(),
+    )?;
+    let mut response = Vec::new();
+    match stream.take(64 * 1024).read_to_end(&mut response) {
+        // A TLS server may close without close_notify.
+        Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error.into()),
+        _ => ensure!(
+            response.starts_with(b"HTTP/"),
+            "the connection was closed without an HTTP response"
+        ),
+    }
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
 #[cfg(test)]
@@ -100,7 +193,7 @@ mod tests {
     #[derive(Parser)]
     struct Command {
         #[command(flatten)]
-        healthcheck: Healthcheck,
+        healthcheck: HealthcheckArgs,
     }
 
     #[test]
@@ -109,9 +202,14 @@ mod tests {
             Command::parse_from(line.split(' '))
                 .healthcheck
                 .address()
+                .unwrap_or("configured")
                 .to_owned()
         };
         assert_eq!(address("healthcheck --bootstrap-server a:1,b:2"), "a:1");
         assert_eq!(address("healthcheck --bootstrap-server a:1 --address c:3"), "c:3");
+        assert_eq!(
+            address("healthcheck --bootstrap-server a:1 --config file"),
+            "configured"
+        );
     }
 }
