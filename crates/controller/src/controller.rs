@@ -21,13 +21,13 @@ use tonic::service::{Routes, RoutesBuilder};
 use transport::Dialer;
 
 use crate::controller_service::ControllerService;
-use crate::event_loop::{ActiveView, EventLoop, LoopSettings};
+use crate::event_loop::{ActiveControllerView, EventLoop, EventLoopSettings};
 use crate::first_credentials::{FirstCredentials, FirstCredentialsError};
 use crate::identity::NodeIdentity;
 use crate::metric;
 use crate::node_service::NodeService;
 use crate::quorum_recovery::AppliedMetadataService;
-use crate::raft::{RaftNode, RaftSettings, RaftStartError};
+use crate::raft::{RaftNode, RaftSettings, RaftStartError, StartupUsers};
 use crate::session_service::SessionService;
 
 /// The largest request from a broker.
@@ -46,6 +46,8 @@ pub struct ControllerConfig {
     pub log_dir: PathBuf,
     /// `controller.quorum.voters`: each voter's id and `host:port` of its internal port.
     pub voters: Vec<(BrokerId, String)>,
+    /// `controller.quorum.bootstrap.servers`, as `host:port`. They are used only if `voters` is empty.
+    pub bootstrap_servers: Vec<String>,
     /// The `host:port` at which other nodes reach this controller.
     pub address: String,
     /// `broker.session.timeout.ms`.
@@ -118,16 +120,30 @@ impl Controller {
         let first_credentials = tokio::task::spawn_blocking(move || FirstCredentials::load(&log_dir))
             .await
             .map_err(|error| RaftStartError::Storage(Box::new(error)))??;
+        let (voters, bootstrap_servers) = if config.voters.is_empty() {
+            let log_dir = config.log_dir.clone();
+            let initial =
+                tokio::task::spawn_blocking(move || crate::initial_controllers::load(&log_dir)).await;
+            let initial = initial.unwrap_or_else(|error| Err(error.into()));
+            (
+                initial.map_err(|error| RaftStartError::Storage(Box::new(error)))?,
+                config.bootstrap_servers,
+            )
+        } else {
+            (config.voters, Vec::new())
+        };
         let node = RaftNode::start(
             Arc::clone(&identity),
             &config.log_dir,
-            (&config.voters, &config.address),
+            (&voters, &config.address),
+            &bootstrap_servers,
             &config.raft,
         )
         .await?;
+        let startup_users = node.startup_users(first_credentials.records()).await;
         let forgotten = first_credentials.clone();
-        tokio::spawn(forgotten.forget_once_founded(config.log_dir, node.images()));
-        let settings = LoopSettings {
+        tokio::spawn(forgotten.forget_after_bootstrap(config.log_dir, node.images()));
+        let settings = EventLoopSettings {
             identity: Arc::clone(&identity),
             defaults: config.defaults,
             session_timeout: config.session_timeout,
@@ -179,6 +195,7 @@ impl Controller {
             identity,
             active: watches.active,
             images: node.images(),
+            startup_users,
             routes: routes.routes(),
             running,
         })
@@ -188,8 +205,9 @@ impl Controller {
 /// A running controller.
 pub struct ControllerHandle {
     identity: Arc<NodeIdentity>,
-    active: watch::Receiver<ActiveView>,
+    active: watch::Receiver<ActiveControllerView>,
     images: watch::Receiver<Arc<ClusterImage>>,
+    startup_users: StartupUsers,
     routes: Routes,
     node_service: NodeService,
     waits: watch::Receiver<Option<String>>,
@@ -214,7 +232,7 @@ impl ControllerHandle {
 
     /// Watches which controller is active, as far as this one knows. `failed` is set when this controller's Raft has
     /// stopped permanently; the process should then exit with an error.
-    pub fn active(&self) -> watch::Receiver<ActiveView> {
+    pub fn active(&self) -> watch::Receiver<ActiveControllerView> {
         self.active.clone()
     }
 
@@ -232,6 +250,11 @@ impl ControllerHandle {
     /// Watches the voters and their addresses. The list is empty until the metadata log records them.
     pub fn voters(&self) -> watch::Receiver<Vec<QuorumVoter>> {
         self.voters.clone()
+    }
+
+    /// The users with which other nodes log in until the committed image has caught up.
+    pub fn startup_users(&self) -> StartupUsers {
+        self.startup_users.clone()
     }
 
     /// Watches the committed image.

@@ -19,6 +19,7 @@ mod event_loop;
 mod feature_survey;
 pub mod first_credentials;
 mod identity;
+pub mod initial_controllers;
 mod joins_quorum;
 mod metric;
 mod node_service;
@@ -29,7 +30,7 @@ mod removal;
 mod session_service;
 
 pub use controller::{Controller, ControllerConfig, ControllerHandle, StartError};
-pub use event_loop::{ActiveController, ActiveView};
-pub use identity::{HandshakeError, NodeIdentity, Peer};
+pub use event_loop::{ActiveController, ActiveControllerView};
+pub use identity::{HandshakeError, NodeIdentity, VerifiedPeer};
 pub use joins_quorum::join_only;
-pub use raft::{RaftSettings, RaftStartError, RecoveryError, voter_change};
+pub use raft::{RaftSettings, RaftStartError, RecoveryError, StartupUsers, voter_change};

@@ -35,6 +35,7 @@ fn config(dir: &Path) -> ControllerConfig {
         log_dir: dir.to_owned(),
         voters: vec![(BrokerId(101), "127.0.0.1:1".to_owned())],
         address: "127.0.0.1:1".to_owned(),
+        bootstrap_servers: Vec::new(),
         session_timeout: SESSION_TIMEOUT,
         rebalance_interval: None,
         defaults: NodeDefaults::default(),
@@ -51,7 +52,7 @@ async fn start_error(config: ControllerConfig) -> StartError {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_does_not_fit_is_refused_with_a_sentence() {
+async fn a_directory_that_does_not_fit_is_rejected_with_a_sentence() {
     let dir = tempfile::tempdir().unwrap();
     let error = start_error(config(dir.path())).await;
     assert!(error.to_string().contains("run `ottla format"), "{error}");
@@ -131,18 +132,18 @@ async fn a_silent_process_is_fenced_after_the_session_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_process_with_the_same_id_is_refused_while_the_first_lives() {
+async fn a_second_process_with_the_same_id_is_rejected_while_the_first_lives() {
     let quorum = Quorum::start(1).await;
     let mut first = FakeBroker::new(1).await;
     let active = quorum.join(&mut first).await;
     let mut second = FakeBroker::new(1).await;
-    let answer = tokio::select! {
-        answer = second.open(quorum.seats[active].address) => answer.unwrap(),
+    let response = tokio::select! {
+        response = second.open(quorum.seats[active].address) => response.unwrap(),
         () = first.live() => panic!("the first session ended"),
     };
     assert!(
-        matches!(&answer, ToBroker::Refused(error) if error.code == 101),
-        "{answer:?}"
+        matches!(&response, ToBroker::Refused(error) if error.code == 101),
+        "{response:?}"
     );
 
     first.die().await;
@@ -169,7 +170,7 @@ async fn a_broker_that_leaves_is_let_go() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_followed_another_log_is_refused() {
+async fn a_broker_that_followed_another_log_is_rejected() {
     let quorum = Quorum::start(1).await;
     let active = quorum.active().await;
     let controller = quorum.seats[active].address;
@@ -178,18 +179,18 @@ async fn a_broker_that_followed_another_log_is_refused() {
         .image
         .apply(protocol::Offset(1_000_000), protocol::LeaderEpoch(1), None)
         .unwrap();
-    let answer = broker.open(controller).await.unwrap();
+    let response = broker.open(controller).await.unwrap();
     assert!(
-        matches!(&answer, ToBroker::Refused(error) if error.message.contains("1000000")),
-        "{answer:?}"
+        matches!(&response, ToBroker::Refused(error) if error.message.contains("1000000")),
+        "{response:?}"
     );
     broker.image = ClusterImage::default()
         .apply(protocol::Offset(1), protocol::LeaderEpoch(99), None)
         .unwrap();
-    let answer = broker.open(controller).await.unwrap();
+    let response = broker.open(controller).await.unwrap();
     assert!(
-        matches!(&answer, ToBroker::Refused(error) if error.message.contains("epoch 99")),
-        "{answer:?}"
+        matches!(&response, ToBroker::Refused(error) if error.message.contains("epoch 99")),
+        "{response:?}"
     );
     quorum.stop().await;
 }
@@ -217,7 +218,7 @@ async fn everything_is_there_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_controller_below_a_finalized_level_is_refused_by_name() {
+async fn a_controller_below_a_finalized_level_is_rejected_by_name() {
     let quorum = Quorum::start(1).await;
     let born = |image: &Arc<ClusterImage>| image.metadata_version() == NEWEST_METADATA_VERSION;
     quorum.image(0, born).await;

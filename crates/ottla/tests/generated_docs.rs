@@ -10,9 +10,16 @@ use broker::api::kafka::api::APIS;
 const CONFIGURATION: &str = "\
 # Configuration
 
-A node reads a `.properties` file with Kafka's keys. A variable of the environment overrides a key of the file
-(`OTTLA_NODE_ID` is `node.id`, `OTTLA_LOG_DIRS` is `log.dirs`), and `--set key=value` overrides both. A key that
-nobody knows is an error that names the nearest known one; a key that Kafka has and Ottla does not is a warning.
+A node reads a `.properties` file with Kafka's keys. Each of these sources overrides the ones before it:
+
+1. The file: `ottla server FILE`, or `--config FILE`.
+2. `KAFKA_CFG_*` and then `KAFKA_*` variables, in [container mode](coming-from-kafka.md#from-a-compose-file) only.
+3. `OTTLA_*` variables. `OTTLA_NODE_ID` is `node.id`, and `OTTLA_LOG_DIRS` is `log.dirs`.
+4. `--set key=value`, or Kafka's `--override key=value`.
+
+Values are trimmed. A misspelt key is an error that names the closest known key. A Kafka key that Ottla does not have is
+a warning, and so is another vendor's key. `ottla config check FILE` shows what is applied, ignored or rejected, and where
+each value comes from.
 
 What may change at runtime is changed with `kafka-configs`, `ottla configs` or any Kafka admin client. Where a
 topic's key is set in several places, the nearest wins: the topic, this broker's dynamic value, the cluster-wide

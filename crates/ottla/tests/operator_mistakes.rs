@@ -5,8 +5,8 @@
 
 #[path = "operator_mistakes/commands.rs"]
 mod commands;
-#[path = "support/mod.rs"]
-mod support;
+#[path = "operator_mistakes/kafka_set_ups.rs"]
+mod kafka_set_ups;
 
 use std::{
     fs,
@@ -16,11 +16,11 @@ use std::{
     time::Duration,
 };
 
-use serde_json::Value;
-use support::{
+use harness::{
     free_port, http_get,
     server_node::{ServerNode, broker_properties, controller_properties, loopback, ottla, properties},
 };
+use serde_json::Value;
 
 const WITHIN: Duration = Duration::from_secs(60);
 const TOPIC: &str = "orders";
@@ -164,8 +164,8 @@ fn find<'a>(value: &'a Value, key: &str) -> Option<&'a Value> {
 
 fn stop(mut node: ServerNode) {
     node.signal("TERM");
-    let (status, said) = node.expect_end(WITHIN, "it ends in order");
-    assert!(status.success(), "{said}");
+    let (status, output) = node.wait_for_exit(WITHIN, "it ends in order");
+    assert!(status.success(), "{output}");
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -206,12 +206,12 @@ fn the_only_replica_is_waited_for_while_its_folder_is_missing_or_old() {
     let _broker = scene.broker("backup");
     assert!(!scene.has_leader());
     let unsure = scene.command(&["partitions", "recover", TOPIC]).output().unwrap();
-    let said = String::from_utf8(unsure.stderr).unwrap();
-    println!("the last copy is gone | {said}");
-    assert!(!unsure.status.success() && !scene.has_leader(), "{said}");
+    let output = String::from_utf8(unsure.stderr).unwrap();
+    println!("the last copy is gone | {output}");
+    assert!(!unsure.status.success() && !scene.has_leader(), "{output}");
     assert!(
-        said.contains("offsets 0 to 19") && said.contains("pass --yes to accept the data loss"),
-        "{said}"
+        output.contains("offsets 0 to 19") && output.contains("pass --yes to accept the data loss"),
+        "{output}"
     );
     let recovered = scene.ask(&["partitions", "recover", TOPIC, "--yes"]);
     assert!(recovered.contains("recovered"), "{recovered}");
@@ -299,7 +299,9 @@ fn a_segment_that_somebody_removed_is_told() {
     let told = log.lines().find(|line| line.contains(" ERROR "));
     println!("a removed segment | {}", told.unwrap_or_default());
     assert!(
-        told.is_some_and(|told| told.contains("records are gone") && told.contains(TOPIC)),
+        told.is_some_and(
+            |told| told.contains("records that were on disk are missing") && told.contains(TOPIC)
+        ),
         "{log}"
     );
     // It was the only replica: what comes now is kept.

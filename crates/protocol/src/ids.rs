@@ -250,23 +250,23 @@ impl fmt::Display for TopicPartition {
 #[serde(transparent)]
 pub struct ClusterId(String);
 
-/// A cluster id that is empty, too long or has a character outside `[A-Za-z0-9._-]`.
+/// A cluster id that is empty or too long, or that `meta.properties` could not store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("cluster id {0:?} is not valid: use 1 to 64 of the characters A-Z a-z 0-9 . _ -")]
+#[error(
+    "cluster id {0:?} is not valid: it must have 1 to 32767 bytes, no control characters, and no blank at either end"
+)]
 pub struct InvalidClusterId(String);
 
 impl ClusterId {
-    /// Accepts 1 to 64 characters of `[A-Za-z0-9._-]`; Kafka's base64 ids are among them.
+    /// Accepts any single line that fits a string of the Kafka protocol, because `kafka-storage` does not validate ids.
     pub fn new(id: impl Into<String>) -> Result<Self, InvalidClusterId> {
         let id = id.into();
-        let valid = (1..=64).contains(&id.len())
-            && id
-                .bytes()
-                .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
+        let valid =
+            (1..=i16::MAX as usize).contains(&id.len()) && id.trim() == id && !id.contains(char::is_control);
         if valid {
             Ok(Self(id))
         } else {
-            Err(InvalidClusterId(id))
+            Err(InvalidClusterId(id.chars().take(100).collect()))
         }
     }
 
@@ -354,11 +354,16 @@ mod tests {
     }
 
     #[test]
-    fn bad_ids_are_refused_with_their_text() {
+    fn bad_ids_are_rejected_with_their_text() {
         for bad in ["", "short", "AAAAAAAAAAAAAAAAAAAAA!", "AAAAAAAAAAAAAAAAAAAAAR"] {
             assert!(bad.parse::<TopicId>().is_err(), "{bad}");
         }
-        assert!(ClusterId::new("a b").is_err());
+        for id in ["a b", "ZGI1NTk0YmY3NzVjNDk5MD+/Zg==", "kafka:dev#1"] {
+            assert!(ClusterId::new(id).is_ok(), "{id}");
+        }
+        for id in ["a\nb", " a", &"a".repeat(32768)] {
+            assert!(ClusterId::new(id).is_err());
+        }
         assert!(ClusterId::new("").is_err());
         assert!(ClusterId::new("MkU3OEVBNTcwNTJENDM2Qg").is_ok());
     }

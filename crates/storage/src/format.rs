@@ -15,6 +15,7 @@
 pub mod checkpoint;
 pub mod clean_shutdown;
 pub mod epochs;
+pub mod kafka_directory;
 pub mod meta_properties;
 pub mod partition_metadata;
 pub mod producer_snapshot;
@@ -105,14 +106,14 @@ impl FileKind {
 
 /// One entry of an offset index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OffsetEntry {
+pub struct OffsetIndexEntry {
     /// The last offset of a batch, relative to the segment's base offset.
     pub relative: u32,
     /// Where that batch begins in the segment.
     pub position: u32,
 }
 
-impl OffsetEntry {
+impl OffsetIndexEntry {
     /// Bytes of an entry.
     pub const LEN: usize = 8;
 
@@ -124,7 +125,7 @@ impl OffsetEntry {
         bytes
     }
 
-    /// Reads an entry; `None` unless there are exactly [`OffsetEntry::LEN`] bytes.
+    /// Reads an entry; `None` unless there are exactly [`OffsetIndexEntry::LEN`] bytes.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (relative, position) = bytes.split_first_chunk()?;
         Some(Self {
@@ -136,14 +137,14 @@ impl OffsetEntry {
 
 /// One entry of a time index: no batch up to this offset has a later timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TimeEntry {
+pub struct TimeIndexEntry {
     /// The largest timestamp so far, in milliseconds since 1970.
     pub timestamp: i64,
     /// The last offset of the first batch that has it, relative to the segment's base offset.
     pub relative: u32,
 }
 
-impl TimeEntry {
+impl TimeIndexEntry {
     /// Bytes of an entry.
     pub const LEN: usize = 12;
 
@@ -155,7 +156,7 @@ impl TimeEntry {
         bytes
     }
 
-    /// Reads an entry; `None` unless there are exactly [`TimeEntry::LEN`] bytes.
+    /// Reads an entry; `None` unless there are exactly [`TimeIndexEntry::LEN`] bytes.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (timestamp, relative) = bytes.split_first_chunk()?;
         Some(Self {
@@ -167,7 +168,7 @@ impl TimeEntry {
 
 /// One entry of a transaction index: a transaction that was aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AbortedEntry {
+pub struct TransactionIndexEntry {
     /// The transaction's producer.
     pub producer_id: ProducerId,
     /// Its first record.
@@ -178,7 +179,7 @@ pub struct AbortedEntry {
     pub last_stable_offset: Offset,
 }
 
-impl AbortedEntry {
+impl TransactionIndexEntry {
     /// Bytes of an entry.
     pub const LEN: usize = 34;
     const VERSION: i16 = 0;
@@ -199,7 +200,7 @@ impl AbortedEntry {
         bytes
     }
 
-    /// Reads an entry; `None` unless there are exactly [`AbortedEntry::LEN`] bytes of a known version.
+    /// Reads an entry; `None` unless there are exactly [`TransactionIndexEntry::LEN`] bytes of a known version.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (version, fields) = bytes.split_first_chunk()?;
         if bytes.len() != Self::LEN || i16::from_be_bytes(*version) > Self::VERSION {
@@ -245,12 +246,12 @@ mod tests {
 
     #[test]
     fn entries_are_big_endian() {
-        let offset = OffsetEntry {
+        let offset = OffsetIndexEntry {
             relative: 0x0102,
             position: 0x0a0b_0c0d,
         };
         assert_eq!(offset.to_bytes(), [0, 0, 1, 2, 0x0a, 0x0b, 0x0c, 0x0d]);
-        let time = TimeEntry {
+        let time = TimeIndexEntry {
             timestamp: 0x0102_0304,
             relative: 5,
         };
@@ -260,18 +261,18 @@ mod tests {
     proptest! {
         #[test]
         fn entries_round_trip(relative: u32, position: u32, timestamp: i64) {
-            let offset = OffsetEntry { relative, position };
-            prop_assert_eq!(OffsetEntry::from_bytes(&offset.to_bytes()), Some(offset));
-            let time = TimeEntry { timestamp, relative };
-            prop_assert_eq!(TimeEntry::from_bytes(&time.to_bytes()), Some(time));
-            let aborted = AbortedEntry {
+            let offset = OffsetIndexEntry { relative, position };
+            prop_assert_eq!(OffsetIndexEntry::from_bytes(&offset.to_bytes()), Some(offset));
+            let time = TimeIndexEntry { timestamp, relative };
+            prop_assert_eq!(TimeIndexEntry::from_bytes(&time.to_bytes()), Some(time));
+            let aborted = TransactionIndexEntry {
                 producer_id: ProducerId(timestamp),
                 first_offset: Offset(position.into()),
                 last_offset: Offset(relative.into()),
                 last_stable_offset: Offset(timestamp),
             };
-            prop_assert_eq!(AbortedEntry::from_bytes(&aborted.to_bytes()), Some(aborted));
-            prop_assert_eq!(AbortedEntry::from_bytes(&aborted.to_bytes()[1..]), None);
+            prop_assert_eq!(TransactionIndexEntry::from_bytes(&aborted.to_bytes()), Some(aborted));
+            prop_assert_eq!(TransactionIndexEntry::from_bytes(&aborted.to_bytes()[1..]), None);
         }
     }
 }

@@ -4,7 +4,7 @@ use metadata::{ConfigResource, records};
 use protocol::{ClusterId, DirectoryId, IncarnationId};
 
 use super::*;
-use crate::decisions::{Outcome, View};
+use crate::decisions::{ControllerResult, DecisionContext};
 use crate::raft::RaftSettings;
 
 /// An event loop whose controller is active, with nothing in flight.
@@ -18,8 +18,8 @@ async fn active(dir: &std::path::Path) -> EventLoop {
     });
     let voters = [(identity.node_id, "127.0.0.1:1".to_owned())];
     let raft = RaftSettings::default();
-    let node = RaftNode::start(Arc::clone(&identity), dir, (&voters, "127.0.0.1:1"), &raft).await;
-    let settings = LoopSettings {
+    let node = RaftNode::start(Arc::clone(&identity), dir, (&voters, "127.0.0.1:1"), &[], &raft).await;
+    let settings = EventLoopSettings {
         identity,
         defaults: NodeDefaults::default(),
         session_timeout: Duration::from_secs(60),
@@ -44,10 +44,10 @@ async fn active(dir: &std::path::Path) -> EventLoop {
 }
 
 #[tokio::test]
-async fn a_refused_proposal_with_none_beside_it_voids_the_claim() {
+async fn a_rejected_proposal_with_none_beside_it_voids_the_claim() {
     let dir = tempfile::tempdir().expect("a folder");
     let mut event_loop = active(dir.path()).await;
-    let (operation, result) = Call::new(|_: View<'_>| Outcome {
+    let (operation, result) = AwaitedOperation::new(|_: DecisionContext<'_>| ControllerResult {
         records: vec![records::config_record(
             &ConfigResource::ClusterDefault,
             "retention.ms",
@@ -65,7 +65,7 @@ async fn a_refused_proposal_with_none_beside_it_voids_the_claim() {
     event_loop.in_flight.push(refused, waiting);
     let settlement = event_loop.in_flight.settled().await;
     event_loop.settle(settlement);
-    assert!(matches!(event_loop.leadership, Leadership::Void(_)));
+    assert!(matches!(event_loop.leadership, LeadershipState::Void(_)));
     assert_eq!(result.await.expect("is answered"), Err(CallError::NotController));
     event_loop.node.shutdown().await;
 }

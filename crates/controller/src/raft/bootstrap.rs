@@ -26,7 +26,7 @@ pub(crate) enum VoterResponse {
     Refused(String),
     /// The voter's directory id and quorum status. The status is `None` for an older release, which does not report it
     /// and has a log from its first start.
-    Greeted(DirectoryId, Option<QuorumStatus>),
+    HelloReceived(DirectoryId, Option<QuorumStatus>),
 }
 
 /// The quorum status that a controller reports.
@@ -45,7 +45,7 @@ pub(crate) struct QuorumStatus {
 }
 
 impl From<&QuorumStanding> for QuorumStatus {
-    fn from(standing: &QuorumStanding) -> Self {
+    fn from(status: &QuorumStanding) -> Self {
         let members = |members: &[QuorumVoter]| {
             let members = members.iter().map(|member| {
                 let directory = DirectoryId::from_slice(&member.directory_id);
@@ -57,11 +57,11 @@ impl From<&QuorumStanding> for QuorumStatus {
             members.collect()
         };
         Self {
-            has_log: standing.has_log,
-            voters: members(&standing.voters),
-            joining: members(&standing.joining),
-            voters_offset: standing.voters_offset,
-            removed: standing.removed,
+            has_log: status.has_log,
+            voters: members(&status.voters),
+            joining: members(&status.joining),
+            voters_offset: status.voters_offset,
+            removed: status.removed,
         }
     }
 }
@@ -78,23 +78,40 @@ pub(crate) enum BootstrapDecision {
 /// Why a blank controller waits, and what the operator can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum WaitReason {
-    #[error("the quorum of controller {0} takes this one in")]
+    #[error("joining the quorum of controller {0}")]
     TakenIn(BrokerId),
     #[error(
         "controller {0} was formatted with --no-initial-controllers, and waits to be added to a quorum: `ottla quorum add`"
     )]
     Joins(BrokerId),
     #[error(
-        "controller {0} is blank and has no controller.quorum.voters: name all controllers of a new cluster there; or, where \
-         there is one, add this controller with `ottla quorum add`"
+        "controller {0} is blank and has no controller.quorum.voters: name all controllers of a new cluster there or in \
+         controller.quorum.bootstrap.servers, this one included; or add it to an existing cluster with `ottla quorum add`"
     )]
     NoList(BrokerId),
-    #[error("controller {0} founds the quorum")]
-    Founder(BrokerId),
     #[error(
-        "controller {voter} knows controller {own} by directory {expected}, and this is directory {found}, which was \
-         formatted later and has no vote: mount the disk whose meta.properties names the first; or, where that is gone \
-         for good, `ottla quorum replace` gives this one its place; the other controllers go on meanwhile"
+        "this controller is blank, and founds a quorum only with all of controller.quorum.bootstrap.servers; {address}: \
+         {reason}. Start that controller, or correct the list"
+    )]
+    BootstrapServer { address: String, reason: String },
+    #[error(
+        "controller {0} is blank and names no voters: it is still probing controller.quorum.bootstrap.servers, is missing \
+         from its own list, or was formatted with --no-initial-controllers"
+    )]
+    NoVotersYet(BrokerId),
+    #[error("checking that no existing quorum calls this controller, before it bootstraps one alone")]
+    AwaitingCalls,
+    #[error(
+        "the quorum of controller {0} has an earlier disk of this controller as a member, so this blank one has no vote \
+         and bootstraps no quorum. Mount that disk. If it is permanently lost, run `ottla quorum replace`"
+    )]
+    HasPredecessor(BrokerId),
+    #[error("waiting for controller {0} to bootstrap the quorum")]
+    Bootstrapper(BrokerId),
+    #[error(
+        "controller {voter} knows controller {own} by directory id {expected}, but this is directory {found}, \
+         which was formatted later and has no vote. Mount the disk whose meta.properties has the first id. If \
+         that disk is permanently lost, run `ottla quorum replace`. The other controllers keep running meanwhile"
     )]
     OtherDirectory {
         voter: BrokerId,
@@ -103,8 +120,8 @@ pub(crate) enum WaitReason {
         found: DirectoryId,
     },
     #[error(
-        "controller {voter} belongs to a quorum of the voters {voters}, and this blank controller {own} is none of \
-         them: a list in controller.quorum.voters adds no voter to it; `ottla quorum add` does",
+        "controller {voter} belongs to a quorum with the voters {voters}, which do not include this new \
+         controller {own}. Changing controller.quorum.voters does not add a voter; run `ottla quorum add`",
         voters = ids(voters)
     )]
     NotAVoter {
@@ -113,9 +130,9 @@ pub(crate) enum WaitReason {
         voters: BTreeSet<BrokerId>,
     },
     #[error(
-        "controller {voter} has a log and has never met directory {found} of controller {own}, which is blank: if \
-         controller {own} has run before, mount the disk that it ran on; if this cluster is new and empty, format \
-         all of its controllers again"
+        "controller {voter} has a metadata log but does not know directory {found} of controller {own}, which is \
+         empty. If controller {own} has run before, mount its original disk. If this cluster is new and empty, \
+         format all of its controllers again"
     )]
     Unknown {
         voter: BrokerId,
@@ -128,8 +145,8 @@ pub(crate) enum WaitReason {
     )]
     OlderRelease(BrokerId),
     #[error(
-        "controller {own} was removed from the quorum, as controller {voter} says, which has the voters {voters}: stop it, or \
-         add it again with `ottla quorum add`",
+        "controller {own} was removed from the quorum, according to controller {voter} (voters: {voters}). Stop \
+         it, or add it again with `ottla quorum add`",
         voters = ids(voters)
     )]
     Removed {
@@ -138,12 +155,12 @@ pub(crate) enum WaitReason {
         voters: BTreeSet<BrokerId>,
     },
     #[error(
-        "controller {voter} goes on without controller {own}: the quorum was recovered while most of its controllers were \
-         gone, this one among them. Any newer metadata on this disk is ignored. Format its directory again with \
-         --no-initial-controllers, start it, and add it with `ottla quorum add`"
+        "the quorum of controller {voter} was recovered without controller {own} after a majority was lost. Any \
+         newer metadata on this disk is ignored. Format its directory again with --no-initial-controllers, start \
+         it, and add it with `ottla quorum add`"
     )]
     Recovered { voter: BrokerId, own: BrokerId },
-    #[error("controller {voter} does not talk to this one: {reason}")]
+    #[error("controller {voter} rejects this controller: {reason}")]
     Refused { voter: BrokerId, reason: String },
     #[error(
         "controller {voter} has the voters {theirs} in controller.quorum.voters, and this one has {own}: make the \
@@ -157,8 +174,8 @@ pub(crate) enum WaitReason {
         own: BTreeSet<BrokerId>,
     },
     #[error(
-        "this controller is blank, and a quorum is founded only once every voter answers; not heard of: {missing}; \
-         start them, or correct controller.quorum.voters",
+        "this controller has an empty metadata log, and a new quorum is bootstrapped only once every voter \
+         responds; no response from: {missing}. Start them, or correct controller.quorum.voters",
         missing = ids(.0)
     )]
     Silent(BTreeSet<BrokerId>),
@@ -193,11 +210,14 @@ pub(crate) fn decide(
                 let reason = reason.clone();
                 return BootstrapDecision::Wait(WaitReason::Refused { voter, reason });
             }
-            VoterResponse::Greeted(_, None) => {
+            VoterResponse::HelloReceived(_, None) => {
                 return BootstrapDecision::Wait(WaitReason::OlderRelease(voter));
             }
-            VoterResponse::Greeted(theirs, Some(standing)) => {
-                let voters: BTreeSet<BrokerId> = standing.voters.keys().copied().collect();
+            VoterResponse::HelloReceived(theirs, Some(status)) => {
+                let voters: BTreeSet<BrokerId> = status.voters.keys().copied().collect();
+                if voters.is_empty() {
+                    return BootstrapDecision::Wait(WaitReason::NoVotersYet(voter));
+                }
                 if voters != *list {
                     return BootstrapDecision::Wait(WaitReason::OtherList {
                         voter,
@@ -213,27 +233,27 @@ pub(crate) fn decide(
         return BootstrapDecision::Wait(WaitReason::Silent(silent));
     }
     match list.first() {
-        Some(&first) if first != own => BootstrapDecision::Wait(WaitReason::Founder(first)),
+        Some(&first) if first != own => BootstrapDecision::Wait(WaitReason::Bootstrapper(first)),
         Some(_) => BootstrapDecision::Bootstrap(directories),
         None => BootstrapDecision::Wait(WaitReason::NoList(own)),
     }
 }
 
 /// The reason for this controller to wait, if any voter already has a log. No quorum is bootstrapped in that case.
-fn existing_quorum(
+pub(super) fn existing_quorum(
     own: BrokerId,
     directory: DirectoryId,
     answers: &BTreeMap<BrokerId, VoterResponse>,
 ) -> Option<WaitReason> {
     let mut waits = None;
-    for (&voter, answer) in answers {
-        let VoterResponse::Greeted(_, Some(standing)) = answer else {
+    for (&voter, response) in answers {
+        let VoterResponse::HelloReceived(_, Some(status)) = response else {
             continue;
         };
-        if !standing.has_log {
+        if !status.has_log {
             continue;
         }
-        let found = match standing.voters.get(&own) {
+        let found = match status.voters.get(&own) {
             Some(Some(expected)) if *expected == directory => return Some(WaitReason::TakenIn(voter)),
             Some(&Some(expected)) => WaitReason::OtherDirectory {
                 voter,
@@ -249,7 +269,7 @@ fn existing_quorum(
             None => WaitReason::NotAVoter {
                 voter,
                 own,
-                voters: standing.voters.keys().copied().collect(),
+                voters: status.voters.keys().copied().collect(),
             },
         };
         // Prefer a definite reason to the report of a voter that does not know this controller's directory.
@@ -281,7 +301,7 @@ pub(crate) enum MembershipCheck {
     /// It is missing from a membership that is at least as new as its own.
     Removed(WaitReason),
     /// No responding voter has newer information than this controller.
-    Unheard,
+    NoResponse,
 }
 
 /// Checks from the other voters' responses whether a controller that has a log is still in the quorum.
@@ -289,12 +309,12 @@ pub(crate) fn check_membership(
     own: &LocalQuorumStatus,
     answers: &BTreeMap<BrokerId, VoterResponse>,
 ) -> MembershipCheck {
-    let standings = answers.iter().filter_map(|(voter, answer)| match answer {
-        VoterResponse::Greeted(_, Some(standing)) if standing.has_log => Some((*voter, standing)),
+    let statuses = answers.iter().filter_map(|(voter, response)| match response {
+        VoterResponse::HelloReceived(_, Some(status)) if status.has_log => Some((*voter, status)),
         _ => None,
     });
-    let Some((voter, newest)) = standings.max_by_key(|(_, standing)| standing.voters_offset) else {
-        return MembershipCheck::Unheard;
+    let Some((voter, newest)) = statuses.max_by_key(|(_, status)| status.voters_offset) else {
+        return MembershipCheck::NoResponse;
     };
     let has = |members: &BTreeMap<BrokerId, Option<DirectoryId>>| {
         // If the membership has no directory for it, compare only the node id.
@@ -305,7 +325,7 @@ pub(crate) fn check_membership(
     if has(&newest.voters) || has(&newest.joining) {
         // Two controllers that were both left out still have each other in their lists.
         return if newest.removed {
-            MembershipCheck::Unheard
+            MembershipCheck::NoResponse
         } else {
             MembershipCheck::Member
         };
@@ -318,7 +338,7 @@ pub(crate) fn check_membership(
         || (newest.voters_offset == own.voters_offset && !own.is_member);
     // A leader has every committed entry, so a membership that it does not know may never be committed.
     if own.leads || !is_newer {
-        return MembershipCheck::Unheard;
+        return MembershipCheck::NoResponse;
     }
     MembershipCheck::Removed(WaitReason::Removed {
         voter,
@@ -335,11 +355,11 @@ pub(crate) fn learn(
     answers: &BTreeMap<BrokerId, VoterResponse>,
 ) -> (BTreeMap<BrokerId, DirectoryId>, BTreeMap<BrokerId, DirectoryId>) {
     let mut strangers = BTreeMap::new();
-    for (&voter, answer) in answers {
-        let VoterResponse::Greeted(directory, standing) = answer else {
+    for (&voter, response) in answers {
+        let VoterResponse::HelloReceived(directory, status) = response else {
             continue;
         };
-        let has_log = standing.as_ref().is_none_or(|standing| standing.has_log);
+        let has_log = status.as_ref().is_none_or(|status| status.has_log);
         match pinned.get(&voter) {
             Some(expected) if expected != directory => {
                 strangers.insert(voter, *directory);
@@ -354,14 +374,14 @@ pub(crate) fn learn(
     }
     // Also adopt the directories that trusted voters have pinned. They may be the only source for a voter that is still
     // blank.
-    for (voter, answer) in answers {
-        let VoterResponse::Greeted(directory, Some(standing)) = answer else {
+    for (voter, response) in answers {
+        let VoterResponse::HelloReceived(directory, Some(status)) = response else {
             continue;
         };
-        if !standing.has_log || pinned.get(voter) != Some(directory) {
+        if !status.has_log || pinned.get(voter) != Some(directory) {
             continue;
         }
-        for (&other, directory) in &standing.voters {
+        for (&other, directory) in &status.voters {
             if let Some(directory) = directory
                 && voters.contains(&other)
             {
@@ -383,14 +403,14 @@ mod tests {
     }
 
     fn stands(has_log: bool, voters: &[(BrokerId, Option<DirectoryId>)]) -> VoterResponse {
-        let standing = QuorumStatus {
+        let status = QuorumStatus {
             has_log,
             voters: voters.iter().copied().collect(),
             joining: BTreeMap::new(),
             voters_offset: if has_log { 0 } else { -1 },
             removed: false,
         };
-        VoterResponse::Greeted(DirectoryId::random(), Some(standing))
+        VoterResponse::HelloReceived(DirectoryId::random(), Some(status))
     }
 
     fn blank() -> VoterResponse {
@@ -398,7 +418,9 @@ mod tests {
     }
 
     fn decision(own: i32, directory: DirectoryId, answers: &[(i32, VoterResponse)]) -> BootstrapDecision {
-        let answers = answers.iter().map(|(id, answer)| (BrokerId(*id), answer.clone()));
+        let answers = answers
+            .iter()
+            .map(|(id, response)| (BrokerId(*id), response.clone()));
         decide(BrokerId(own), directory, &list(), &answers.collect())
     }
 
@@ -421,11 +443,11 @@ mod tests {
         assert_eq!(directories.keys().copied().collect::<BTreeSet<_>>(), list());
         assert_eq!(directories[&BrokerId(101)], own);
         assert!(
-            matches!(&second, VoterResponse::Greeted(directory, _) if *directory == directories[&BrokerId(102)])
+            matches!(&second, VoterResponse::HelloReceived(directory, _) if *directory == directories[&BrokerId(102)])
         );
 
         let other = waits(decision(102, own, &[(101, blank()), (103, blank())]));
-        assert_eq!(other, WaitReason::Founder(BrokerId(101)));
+        assert_eq!(other, WaitReason::Bootstrapper(BrokerId(101)));
         for answers in [
             &[(102, second.clone())][..],
             &[(102, second), (103, VoterResponse::Silent)],
@@ -463,11 +485,11 @@ mod tests {
             waits(decision(103, own, &answers(Some(own)))),
             WaitReason::TakenIn(BrokerId(101))
         );
-        let said = waits(decision(103, own, &answers(Some(earlier))));
-        assert!(said.to_string().contains(&earlier.to_string()), "{said}");
-        assert!(matches!(said, WaitReason::OtherDirectory { .. }));
-        let said = waits(decision(103, own, &answers(None)));
-        assert!(matches!(said, WaitReason::Unknown { .. }), "{said}");
+        let output = waits(decision(103, own, &answers(Some(earlier))));
+        assert!(output.to_string().contains(&earlier.to_string()), "{output}");
+        assert!(matches!(output, WaitReason::OtherDirectory { .. }));
+        let output = waits(decision(103, own, &answers(None)));
+        assert!(matches!(output, WaitReason::Unknown { .. }), "{output}");
         // A voter that knows the directory takes precedence over one that does not.
         let both = [(101, knows(Some(earlier))), (102, knows(None))];
         assert!(matches!(
@@ -480,17 +502,17 @@ mod tests {
     fn what_does_not_fit_is_named() {
         let own = DirectoryId::random();
         let two = stands(false, &[(IDS[0], None), (IDS[1], None)]);
-        let said = waits(decision(101, own, &[(102, two), (103, blank())])).to_string();
+        let output = waits(decision(101, own, &[(102, two), (103, blank())])).to_string();
         assert!(
-            said.contains("101, 102 in") && said.contains("101, 102, 103"),
-            "{said}"
+            output.contains("101, 102 in") && output.contains("101, 102, 103"),
+            "{output}"
         );
         let refused = VoterResponse::Refused("belongs to cluster x".to_owned());
-        let said = waits(decision(101, own, &[(102, blank()), (103, refused)])).to_string();
-        assert!(said.contains("cluster x"), "{said}");
-        let older = VoterResponse::Greeted(DirectoryId::random(), None);
-        let said = waits(decision(101, own, &[(102, blank()), (103, older)]));
-        assert_eq!(said, WaitReason::OlderRelease(BrokerId(103)));
+        let output = waits(decision(101, own, &[(102, blank()), (103, refused)])).to_string();
+        assert!(output.contains("cluster x"), "{output}");
+        let older = VoterResponse::HelloReceived(DirectoryId::random(), None);
+        let output = waits(decision(101, own, &[(102, blank()), (103, older)]));
+        assert_eq!(output, WaitReason::OlderRelease(BrokerId(103)));
     }
 
     #[test]
@@ -504,7 +526,7 @@ mod tests {
             removed: false,
         };
         let answers = BTreeMap::from([
-            (IDS[0], VoterResponse::Greeted(first, Some(with_log))),
+            (IDS[0], VoterResponse::HelloReceived(first, Some(with_log))),
             (IDS[1], blank()),
         ]);
         let (pinned, strangers) = learn(BTreeMap::new(), &list(), &answers);
@@ -512,7 +534,7 @@ mod tests {
         assert!(strangers.is_empty());
 
         let anew = DirectoryId::random();
-        let answers = BTreeMap::from([(IDS[0], VoterResponse::Greeted(anew, None))]);
+        let answers = BTreeMap::from([(IDS[0], VoterResponse::HelloReceived(anew, None))]);
         let (after, strangers) = learn(pinned.clone(), &list(), &answers);
         assert_eq!((after, strangers), (pinned, BTreeMap::from([(IDS[0], anew)])));
     }
@@ -529,7 +551,7 @@ mod tests {
             leads: false,
         };
         let told = |voters: &[(BrokerId, Option<DirectoryId>)], joining: &[BrokerId], voters_offset| {
-            let standing = QuorumStatus {
+            let status = QuorumStatus {
                 has_log: true,
                 voters: voters.iter().copied().collect(),
                 joining: joining.iter().map(|id| (*id, Some(directory))).collect(),
@@ -539,7 +561,7 @@ mod tests {
             BTreeMap::from([
                 (
                     IDS[1],
-                    VoterResponse::Greeted(DirectoryId::random(), Some(standing)),
+                    VoterResponse::HelloReceived(DirectoryId::random(), Some(status)),
                 ),
                 (IDS[2], VoterResponse::Silent),
             ])
@@ -549,17 +571,17 @@ mod tests {
             other => panic!("{other:?}"),
         };
         let without = [(IDS[1], None), (IDS[2], None)];
-        let said = removed(check_membership(&own(true, 7), &told(&without, &[], 9)));
-        assert!(said.contains("voters 102, 103"), "{said}");
+        let output = removed(check_membership(&own(true, 7), &told(&without, &[], 9)));
+        assert!(output.contains("voters 102, 103"), "{output}");
         removed(check_membership(&own(false, 9), &told(&without, &[], 9)));
         let other_disk = [(IDS[0], Some(DirectoryId::random())), (IDS[1], None)];
         removed(check_membership(&own(true, 7), &told(&other_disk, &[], 9)));
 
         let old_news = check_membership(&own(true, 7), &told(&without, &[], 5));
-        assert_eq!(old_news, MembershipCheck::Unheard);
+        assert_eq!(old_news, MembershipCheck::NoResponse);
         assert_eq!(
             check_membership(&own(true, 7), &BTreeMap::new()),
-            MembershipCheck::Unheard
+            MembershipCheck::NoResponse
         );
         for members in [told(&without, &[IDS[0]], 9), told(&[(IDS[0], None)], &[], 9)] {
             assert_eq!(
@@ -569,12 +591,12 @@ mod tests {
         }
 
         let mut also_removed = told(&[(IDS[0], None)], &[], 7);
-        if let Some(VoterResponse::Greeted(_, Some(standing))) = also_removed.get_mut(&IDS[1]) {
-            standing.removed = true;
+        if let Some(VoterResponse::HelloReceived(_, Some(status))) = also_removed.get_mut(&IDS[1]) {
+            status.removed = true;
         }
         assert_eq!(
             check_membership(&own(true, 7), &also_removed),
-            MembershipCheck::Unheard
+            MembershipCheck::NoResponse
         );
 
         // Only a recovery can remove a leader.
@@ -584,9 +606,9 @@ mod tests {
         };
         assert_eq!(
             check_membership(&leader, &told(&without, &[], 9)),
-            MembershipCheck::Unheard
+            MembershipCheck::NoResponse
         );
-        let said = removed(check_membership(&leader, &told(&without, &[], 1 << 32)));
-        assert!(said.contains("recovered"), "{said}");
+        let output = removed(check_membership(&leader, &told(&without, &[], 1 << 32)));
+        assert!(output.contains("recovered"), "{output}");
     }
 }

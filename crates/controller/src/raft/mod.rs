@@ -10,6 +10,7 @@
 //! - [`opening`], [`node`], [`proposal`], [`quorum_view`]: startup and shutdown, proposals, and the quorum's status.
 
 mod bootstrap;
+mod bootstrap_servers;
 mod codec;
 mod committed_log;
 mod exhaustion;
@@ -27,6 +28,7 @@ mod recovery;
 mod service;
 mod snapshot;
 mod start_error;
+mod startup_users;
 mod state_machine;
 #[cfg(test)]
 mod storage_suite;
@@ -39,12 +41,13 @@ mod wire;
 pub(crate) use committed_log::CommittedLog;
 pub(crate) use joining::QuorumChangeError;
 pub use node::RaftSettings;
-pub(crate) use node::{LogPosition, RaftNode, Role};
+pub(crate) use node::{LogPosition, RaftNode, RaftRole};
 pub(crate) use proposal::{Proposal, ProposalError};
 pub(crate) use quorum_view::{QuorumView, ReplicaView};
 pub use recovery::RecoveryError;
-pub(crate) use recovery::{NewLog, StoppedLog};
+pub(crate) use recovery::{OfflineMetadataLog, RecoveredLogState};
 pub use start_error::RaftStartError;
+pub use startup_users::StartupUsers;
 pub(crate) use types::Voter;
 pub(crate) use voter_change::VoterChangeError;
 pub(crate) use voter_discovery::VoterDiscovery;

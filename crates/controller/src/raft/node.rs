@@ -9,20 +9,22 @@ use std::time::{Duration, Instant};
 use metadata::ClusterImage;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, Instant as _, RaftMetrics, ServerState, SnapshotPolicy};
+use protocol::grpc::v1::MetadataRecord;
 use protocol::grpc::v1::raft_server::RaftServer;
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use tokio::sync::watch;
 
 use super::committed_log::CommittedLog;
 use super::log_store::LogStore;
-use super::network::{MAX_MESSAGE, Network};
+use super::network::{MAX_MESSAGE, RaftClientFactory};
 use super::opening::{self, OpenedStorage};
 use super::service::RaftService;
 use super::snapshot::SnapshotDirectory;
 use super::start_error::RaftStartError;
+use super::startup_users::StartupUsers;
 use super::types::{Raft, TypeConfig};
 use super::voter_discovery::VoterDiscovery;
-use super::voters::Voters;
+use super::voters::VoterRegistry;
 use crate::identity::NodeIdentity;
 
 /// The lease of a sole voter.
@@ -67,7 +69,7 @@ pub(crate) struct LogPosition {
 
 /// This controller's current role in the quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Role {
+pub(crate) struct RaftRole {
     /// The Raft term.
     pub(crate) epoch: LeaderEpoch,
     /// Whether this controller leads in that term.
@@ -90,7 +92,7 @@ pub(crate) struct RaftNode {
     images: watch::Receiver<Arc<ClusterImage>>,
     service: RaftService,
     quorum_timeout: Duration,
-    pub(super) voters: Arc<Voters>,
+    pub(super) voters: Arc<VoterRegistry>,
     voter_discovery: VoterDiscovery,
 }
 
@@ -102,6 +104,7 @@ impl RaftNode {
         identity: Arc<NodeIdentity>,
         log_dir: &Path,
         (voters, address): (&[(BrokerId, String)], &str),
+        bootstrap_servers: &[String],
         settings: &RaftSettings,
     ) -> Result<Self, RaftStartError> {
         let config = config(settings)?;
@@ -116,7 +119,7 @@ impl RaftNode {
         } = opening::open(&identity, &directory, (voters, address)).await?;
         let known = Arc::new(voters);
         let images = machine.watch();
-        let network = Network::new(Arc::clone(&identity), Arc::clone(&known));
+        let network = RaftClientFactory::new(Arc::clone(&identity), Arc::clone(&known));
         let own = known.own_raft_id();
         let raft = Raft::new(own, Arc::new(config), network, store.clone(), machine)
             .await
@@ -131,6 +134,7 @@ impl RaftNode {
         );
         let voter_discovery = VoterDiscovery::new(
             (identity, bootstrap_mode, log_dir),
+            bootstrap_servers,
             raft.clone(),
             store.clone(),
             Arc::clone(&known),
@@ -149,6 +153,12 @@ impl RaftNode {
         })
     }
 
+    /// The users according to the whole log. `first` are the credentials of a cluster that has no metadata yet.
+    pub(crate) async fn startup_users(&self, first: &[MetadataRecord]) -> StartupUsers {
+        let image = Arc::clone(&self.images.borrow());
+        StartupUsers::read(&self.store, &image, first).await
+    }
+
     /// The component that probes the other voters.
     pub(crate) fn voter_discovery(&self) -> &VoterDiscovery {
         &self.voter_discovery
@@ -160,7 +170,7 @@ impl RaftNode {
     }
 
     /// This controller's current role in the quorum.
-    pub(crate) fn role(&self) -> Role {
+    pub(crate) fn role(&self) -> RaftRole {
         let metrics = self.raft.metrics().borrow_watched().clone();
         // A controller that a quorum recovery left out does not count as a leader.
         let leading = metrics.state == ServerState::Leader && !self.voters.is_removed();
@@ -183,7 +193,7 @@ impl RaftNode {
         } else {
             acked.and_then(|acked| (Instant::now() + lease).checked_sub(acked.elapsed()))
         };
-        Role {
+        RaftRole {
             epoch: LeaderEpoch(i32::try_from(metrics.current_term).unwrap_or(i32::MAX)),
             leading,
             leader,
@@ -227,7 +237,7 @@ impl RaftNode {
 
     /// Stops Raft and closes its log.
     pub(crate) async fn shutdown(&self) {
-        self.store.end_patience();
+        self.store.end_timeout();
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(?error, "Raft did not stop cleanly");
         }
@@ -237,7 +247,7 @@ impl RaftNode {
     }
 }
 
-/// A subscription to changes of the [`Role`].
+/// A subscription to changes of the [`RaftRole`].
 pub(crate) struct RoleChanges {
     metrics: openraft::alias::WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
 }

@@ -21,16 +21,17 @@ use super::bootstrap::{
     BootstrapDecision, LocalQuorumStatus, MembershipCheck, QuorumStatus, VoterResponse, WaitReason,
     check_membership, decide, learn,
 };
+use super::bootstrap_servers::{self, ServerProbe};
 use super::log_store::LogStore;
 use super::quorum_state::PinnedVoter;
 use super::start_error::RaftStartError;
 use super::types::{Raft, StoredMembership, Voter, raft_id_of};
-use super::voters::Voters;
+use super::voters::VoterRegistry;
 use crate::identity::NodeIdentity;
 use crate::joins_quorum::BootstrapMode;
 use crate::prober;
 use crate::quorum_recovery::activation::ActivationBlocked;
-use crate::quorum_recovery::{Activator, SupersessionWatch};
+use crate::quorum_recovery::{QuorumReplacementWatcher, RecoveryActivator};
 use crate::removal;
 
 /// The initial delay between probe rounds while anything is unresolved. It doubles up to [`PAUSE_MAX`].
@@ -38,6 +39,9 @@ const PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The delay between probe rounds once every voter's directory id is known.
 const PAUSE_SETTLED: Duration = Duration::from_secs(2);
+/// How long a blank controller that would bootstrap a quorum alone waits for calls from an existing one. Its quorum may have
+/// grown since its bootstrap servers were configured. A leader or candidate calls every voter several times in this period.
+const CALL_WAIT: Duration = Duration::from_millis(1500);
 /// How often to log that a different node responds at a voter's address.
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -49,17 +53,20 @@ const SUPERSEDED: &str = "the quorum was recovered without this controller, whic
 pub(crate) struct VoterDiscovery {
     identity: Arc<NodeIdentity>,
     bootstrap_mode: BootstrapMode,
+    /// `controller.quorum.bootstrap.servers`, which a blank controller probes before it founds a quorum.
+    bootstrap_servers: Arc<[String]>,
+    started: Instant,
     /// The directory that records this controller's removal from the quorum.
     log_dir: Arc<Path>,
     raft: Raft,
     store: LogStore,
-    voters: Arc<Voters>,
+    voters: Arc<VoterRegistry>,
     images: watch::Receiver<Arc<ClusterImage>>,
     waits: watch::Sender<Option<String>>,
     /// The voter list that is sent to brokers.
     told: watch::Sender<Vec<QuorumVoter>>,
-    activator: Arc<Activator>,
-    supersession: Arc<SupersessionWatch>,
+    activator: Arc<RecoveryActivator>,
+    supersession: Arc<QuorumReplacementWatcher>,
     /// Whether a pending recovery needs only the brokers' responses.
     awaits_brokers: watch::Sender<bool>,
 }
@@ -67,11 +74,12 @@ pub(crate) struct VoterDiscovery {
 impl VoterDiscovery {
     pub(super) fn new(
         (identity, bootstrap_mode, log_dir): (Arc<NodeIdentity>, BootstrapMode, &Path),
+        bootstrap_servers: &[String],
         raft: Raft,
         store: LogStore,
-        voters: Arc<Voters>,
+        voters: Arc<VoterRegistry>,
         images: watch::Receiver<Arc<ClusterImage>>,
-        (activator, supersession): (Activator, SupersessionWatch),
+        (activator, supersession): (RecoveryActivator, QuorumReplacementWatcher),
     ) -> Self {
         Self {
             activator: Arc::new(activator),
@@ -79,6 +87,8 @@ impl VoterDiscovery {
             awaits_brokers: watch::Sender::new(false),
             identity,
             bootstrap_mode,
+            bootstrap_servers: bootstrap_servers.into(),
+            started: Instant::now(),
             log_dir: Arc::from(log_dir),
             raft,
             store,
@@ -120,7 +130,7 @@ impl VoterDiscovery {
     }
 
     /// This controller's quorum status, as reported to other nodes.
-    pub(crate) fn standing(&self) -> QuorumStanding {
+    pub(crate) fn status(&self) -> QuorumStanding {
         let members = self.members();
         let joining = members.membership().learner_ids();
         let joining = joining.filter_map(|id| self.voters.name(id)).collect();
@@ -144,7 +154,7 @@ impl VoterDiscovery {
     }
 
     /// Publishes the current voters and their addresses for the brokers.
-    pub(super) fn tell_voters(&self) {
+    pub(super) fn notify_voters(&self) {
         let members = self.members();
         let members = members.membership();
         for (id, member) in members.nodes() {
@@ -183,7 +193,7 @@ impl VoterDiscovery {
         let name = |id| Some(members.get_node(&id)?.node_id(id));
         let voters: BTreeSet<BrokerId> = members.voter_ids().filter_map(name).collect();
         if voters.is_empty() {
-            self.voters.configured().keys().copied().collect()
+            self.voters.initial()
         } else {
             voters
         }
@@ -202,7 +212,7 @@ impl VoterDiscovery {
             return Ok(());
         }
         if self.store.is_blank() {
-            if self.bootstrap_mode == BootstrapMode::Joins {
+            if self.bootstrap_mode == BootstrapMode::Joins || !self.bootstrap_servers.is_empty() {
                 return Ok(());
             }
             let own = BTreeMap::from([(self.identity.node_id, self.identity.directory_id)]);
@@ -233,7 +243,7 @@ impl VoterDiscovery {
         match self.raft.initialize(members).await {
             Ok(()) => {
                 self.waits.send_if_modified(|waits| waits.take().is_some());
-                tracing::info!(cluster = %self.identity.cluster_id, "founded the quorum of controllers");
+                tracing::info!(cluster = %self.identity.cluster_id, "bootstrapped the controller quorum");
                 // A new quorum has no previous leader, so there is no lease to wait for.
                 let elected = self.raft.trigger().elect(false).await;
                 elected.map_err(|error| RaftStartError::Raft(error.to_string()))
@@ -264,7 +274,7 @@ impl VoterDiscovery {
     /// Runs probe rounds until `stop` is cancelled.
     pub(crate) async fn run(self, stop: CancellationToken) {
         let mut pause = PAUSE;
-        let mut complain_at = Instant::now();
+        let mut next_log_at = Instant::now();
         if stop.run_until_cancelled(self.activate_recovery()).await.is_none() {
             return;
         }
@@ -272,10 +282,10 @@ impl VoterDiscovery {
         loop {
             let settled = tokio::select! {
                 () = stop.cancelled() => return,
-                settled = self.round(&mut complain_at, std::mem::take(&mut is_first)) => settled,
+                settled = self.round(&mut next_log_at, std::mem::take(&mut is_first)) => settled,
             };
             let settled = settled.unwrap_or_else(|error| {
-                tracing::error!(%error, "what the voters say cannot be remembered");
+                tracing::error!(%error, "failed to store the quorum membership that the voters reported");
                 false
             });
             tokio::select! {
@@ -330,11 +340,16 @@ impl VoterDiscovery {
 
     /// Probes every other voter once and acts on the responses. Returns true if the state is settled, so that the next
     /// round can wait longer.
-    async fn round(&self, complain_at: &mut Instant, is_first: bool) -> Result<bool, RaftStartError> {
+    async fn round(&self, next_log_at: &mut Instant, is_first: bool) -> Result<bool, RaftStartError> {
+        if self.store.is_blank()
+            && let Err(reason) = self.probe_bootstrap_servers().await
+        {
+            return Ok(self.wait(&reason));
+        }
         let voters = self.known_voters();
         let others = voters.iter().filter(|voter| **voter != self.identity.node_id);
-        let asked = others.map(async |&voter| (voter, self.ask(voter).await));
-        let (answers, ()) = tokio::join!(join_all(asked), self.look_for_recovery(&voters, is_first));
+        let requested = others.map(async |&voter| (voter, self.ask(voter).await));
+        let (answers, ()) = tokio::join!(join_all(requested), self.look_for_recovery(&voters, is_first));
         let answers: BTreeMap<BrokerId, VoterResponse> = answers.into_iter().collect();
         if !self.store.is_blank() {
             self.note_removal(&answers).await;
@@ -347,14 +362,14 @@ impl VoterDiscovery {
                 let elected = self.raft.trigger().elect(false).await;
                 elected.map_err(|error| RaftStartError::Raft(error.to_string()))?;
             }
-            self.tell_voters();
+            self.notify_voters();
             let (pinned, strangers) = learn(self.voters.directories(), &voters, &answers);
-            if !strangers.is_empty() && *complain_at <= Instant::now() {
-                *complain_at = Instant::now() + WARN_INTERVAL;
+            if !strangers.is_empty() && *next_log_at <= Instant::now() {
+                *next_log_at = Instant::now() + WARN_INTERVAL;
                 for (voter, found) in &strangers {
                     tracing::warn!(
-                        "controller {voter} answers from directory {found}, and its vote is held by directory \
-                         {expected}: it takes no part until the disk whose meta.properties names {expected} is mounted",
+                        "controller {voter} has directory id {found}, but the quorum knows it by {expected}. It \
+                         cannot vote until the disk whose meta.properties has {expected} is mounted",
                         expected = pinned[voter]
                     );
                 }
@@ -377,22 +392,91 @@ impl VoterDiscovery {
         };
         match decision {
             BootstrapDecision::Bootstrap(directories) => self.found(directories).await?,
-            BootstrapDecision::Wait(waits) => {
-                let sentence = waits.to_string();
-                self.waits.send_if_modified(|said| {
-                    let changed = said.as_ref() != Some(&sentence);
-                    *said = Some(sentence);
-                    changed
-                });
-                // Keep probing frequently only for states that resolve without an operator, such as waiting for the
-                // bootstrapping controller or the leader.
-                return Ok(!matches!(
-                    waits,
-                    WaitReason::Silent(_) | WaitReason::Founder(_) | WaitReason::TakenIn(_)
-                ));
-            }
+            BootstrapDecision::Wait(reason) => return Ok(self.wait(&reason)),
         }
         Ok(false)
+    }
+
+    /// Publishes why this blank controller waits. Returns false if that may change soon without an operator, so that
+    /// probing stays frequent.
+    fn wait(&self, reason: &WaitReason) -> bool {
+        let message = Some(reason.to_string());
+        self.waits
+            .send_if_modified(|waits| std::mem::replace(waits, message.clone()) != message);
+        !matches!(
+            reason,
+            WaitReason::Silent(_)
+                | WaitReason::Bootstrapper(_)
+                | WaitReason::TakenIn(_)
+                | WaitReason::BootstrapServer { .. }
+                | WaitReason::NoVotersYet(_)
+                | WaitReason::AwaitingCalls
+        )
+    }
+
+    /// Makes sure that no bootstrap server has a quorum, and takes the servers as the voters if none are configured.
+    async fn probe_bootstrap_servers(&self) -> Result<(), WaitReason> {
+        if self.bootstrap_servers.is_empty() || self.bootstrap_mode == BootstrapMode::Joins {
+            return Ok(());
+        }
+        let (own, has_waited) = (self.identity.node_id, self.started.elapsed() >= CALL_WAIT);
+        let probes = join_all(
+            self.bootstrap_servers
+                .iter()
+                .map(|address| self.probe_server(address)),
+        )
+        .await;
+        bootstrap_servers::check_no_quorum(own, self.identity.directory_id, &probes)?;
+        if let Some(caller) = self.voters.predecessor_caller() {
+            return Err(WaitReason::HasPredecessor(caller));
+        }
+        if self.voters.configured().is_empty() {
+            self.discover_voters(&probes).await?;
+        }
+        if self.is_sole_voter() && !has_waited {
+            return Err(WaitReason::AwaitingCalls);
+        }
+        Ok(())
+    }
+
+    async fn discover_voters(&self, probes: &[ServerProbe]) -> Result<(), WaitReason> {
+        let voters = bootstrap_servers::voters(self.identity.node_id, probes)?;
+        if let [address] = &*self.bootstrap_servers
+            && !bootstrap_servers::is_only_this_machine(address).await
+        {
+            return Err(WaitReason::BootstrapServer {
+                address: address.clone(),
+                reason:
+                    "this address may also resolve to other machines; give each controller its own address"
+                        .to_owned(),
+            });
+        }
+        self.voters.discover(&voters);
+        Ok(())
+    }
+
+    async fn probe_server(&self, address: &str) -> ServerProbe {
+        let mut hello = self.identity.hello(None);
+        // Without a Raft id, the caller is taken for a broker.
+        hello.raft_id = Some(self.voters.own_raft_id());
+        let result = match prober::introduce(&self.identity.dialer, address, hello).await {
+            Ok(reply) => match self.identity.check_other(reply.hello.as_ref()) {
+                Ok(peer) => {
+                    let status = reply.quorum.as_ref().map(QuorumStatus::from);
+                    Ok((
+                        peer.node_id,
+                        VoterResponse::HelloReceived(peer.directory_id, status),
+                    ))
+                }
+                Err(error) => Err(error.to_string()),
+            },
+            Err(status) if matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded) => {
+                Err("no response".to_owned())
+            }
+            Err(status) => Err(status.message().to_owned()),
+        };
+        let address = address.to_owned();
+        ServerProbe { address, result }
     }
 
     /// Keeps only the directories that the log does not record.
@@ -429,7 +513,7 @@ impl VoterDiscovery {
             MembershipCheck::Removed(waits) => Some(waits.to_string()),
             _ if is_superseded => known.clone().or_else(|| Some(SUPERSEDED.to_owned())),
             MembershipCheck::Member => None,
-            MembershipCheck::Unheard => known.clone(),
+            MembershipCheck::NoResponse => known.clone(),
         };
         if removed != known {
             if let Some(why) = &removed {
@@ -450,7 +534,8 @@ impl VoterDiscovery {
         let log_dir = Arc::clone(&self.log_dir);
         let written = tokio::task::spawn_blocking(move || removal::remember(&log_dir, why.as_deref()));
         if let Err(error) = written.await.unwrap_or_else(|error| Err(error.into())) {
-            tracing::error!(%error, "what the quorum says of this controller is forgotten when it stops");
+            tracing::error!(%error, "failed to store this controller's membership status; it will be lost at \
+             shutdown");
         }
     }
 
@@ -477,12 +562,12 @@ impl VoterDiscovery {
                     let image = self.images.borrow().clone();
                     self.supersession.on_status(&image, reply.metadata).await;
                 }
-                VoterResponse::Greeted(peer.directory_id, reply.quorum.as_ref().map(QuorumStatus::from))
+                VoterResponse::HelloReceived(peer.directory_id, reply.quorum.as_ref().map(QuorumStatus::from))
             }
             other => {
                 self.voters.missed(voter, &address, false);
                 VoterResponse::Refused(match other {
-                    Ok(peer) => format!("node {} answers at {address}", peer.node_id),
+                    Ok(peer) => format!("node {} responds at {address}", peer.node_id),
                     Err(refused) => refused.to_string(),
                 })
             }

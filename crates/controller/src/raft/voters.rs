@@ -9,7 +9,7 @@
 //! A member's address comes from this node's configuration. If it does not respond there, the address that it reports
 //! itself and the address in the log are tried in turn. The responding node's identity is validated on every call.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use parking_lot::Mutex;
@@ -17,10 +17,10 @@ use protocol::grpc::v1::InternalHello;
 use protocol::{BrokerId, DirectoryId};
 
 use super::types::{Voter, is_raft_id_of};
-use crate::identity::{HandshakeError, NodeIdentity, Peer};
+use crate::identity::{HandshakeError, NodeIdentity, VerifiedPeer};
 
 /// This controller's view of the members, shared by everything that calls them.
-pub(crate) struct Voters {
+pub(crate) struct VoterRegistry {
     own: BrokerId,
     own_directory: DirectoryId,
     /// This controller's Raft id.
@@ -43,6 +43,10 @@ struct KnownVoters {
     /// Nodes that respond with a voter's id but a different directory.
     strangers: BTreeMap<BrokerId, DirectoryId>,
     places: BTreeMap<BrokerId, VoterAddresses>,
+    /// The controllers that responded at the bootstrap servers, while this one is blank.
+    discovered: BTreeSet<BrokerId>,
+    /// A controller that sent a Raft message to an earlier disk with this node id.
+    predecessor_caller: Option<BrokerId>,
     /// Why this controller is no longer in the quorum.
     removed: Option<String>,
 }
@@ -82,7 +86,7 @@ impl VoterAddresses {
     }
 }
 
-impl fmt::Debug for Voters {
+impl fmt::Debug for VoterRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Voters")
             .field("own", &self.own)
@@ -91,7 +95,7 @@ impl fmt::Debug for Voters {
     }
 }
 
-impl Voters {
+impl VoterRegistry {
     /// Starts from the configured voters and the directories that were pinned earlier. Others reach this controller at
     /// `own_address`.
     pub(crate) fn new(
@@ -122,6 +126,28 @@ impl Voters {
     /// `controller.quorum.voters` of this node.
     pub(crate) fn configured(&self) -> &BTreeMap<BrokerId, String> {
         &self.configured
+    }
+
+    /// The voters of the quorum that this controller would found: the configured ones, or else the discovered ones.
+    pub(crate) fn initial(&self) -> BTreeSet<BrokerId> {
+        if self.configured.is_empty() {
+            self.known.lock().discovered.clone()
+        } else {
+            self.configured.keys().copied().collect()
+        }
+    }
+
+    /// A controller whose quorum has an earlier disk of this controller as a member, if one has called.
+    pub(crate) fn predecessor_caller(&self) -> Option<BrokerId> {
+        self.known.lock().predecessor_caller
+    }
+
+    /// Records the controllers that responded at the bootstrap servers.
+    pub(crate) fn discover(&self, voters: &BTreeMap<BrokerId, String>) {
+        for (voter, address) in voters {
+            self.reached(*voter, address);
+        }
+        self.known.lock().discovered = voters.keys().copied().collect();
     }
 
     /// The directories of members, as far as they are known.
@@ -187,13 +213,14 @@ impl Voters {
     /// not vote again.
     pub(crate) fn check(
         &self,
-        caller: &Peer,
+        caller: &VerifiedPeer,
         hello: &InternalHello,
         blank: bool,
     ) -> Result<(), HandshakeError> {
         // Commit b4c8e7f knows members by their node ids alone.
         let meant = hello.expected_raft_id.unwrap_or_else(|| self.own.get() as u64);
         if meant != self.own_raft_id {
+            self.known.lock().predecessor_caller = Some(caller.node_id);
             return Err(HandshakeError::OtherMember {
                 caller: caller.node_id,
                 own: self.own,
@@ -352,7 +379,7 @@ mod tests {
     #[test]
     fn the_own_configuration_wins_and_the_others_take_their_turn() {
         let (me, other) = (node(101), node(102));
-        let voters = Voters::new(
+        let voters = VoterRegistry::new(
             &me,
             (101, "me:1"),
             &list(),
@@ -385,27 +412,42 @@ mod tests {
     }
 
     #[test]
+    fn a_raft_message_for_an_earlier_disk_is_remembered() {
+        let (me, leader) = (node(101), node(102));
+        let voters = VoterRegistry::new(&me, (raft_id_of(me.directory_id), "me:1"), &[], BTreeMap::new());
+        let mut hello = leader.hello(Some(me.node_id));
+        hello.expected_raft_id = Some(raft_id_of(DirectoryId::random()));
+        let peer = me.check(Some(&hello)).expect("same cluster");
+        assert_eq!(voters.predecessor_caller(), None);
+        voters.check(&peer, &hello, true).expect_err("for another disk");
+        assert_eq!(voters.predecessor_caller(), Some(leader.node_id));
+    }
+
+    #[test]
     fn a_voter_is_its_id_and_its_directory() {
-        let (me, other, formatted_anew) = (node(101), node(102), node(102));
-        let voters = Voters::new(
+        let (me, other, formatted_again) = (node(101), node(102), node(102));
+        let voters = VoterRegistry::new(
             &me,
             (101, "me:1"),
             &list(),
             BTreeMap::from([(other.node_id, other.directory_id)]),
         );
-        let greet = |from: &NodeIdentity, blank| {
+        let send_hello = |from: &NodeIdentity, blank| {
             let mut hello = from.hello(Some(me.node_id));
             hello.controller_address = "elsewhere:1".to_owned();
             let peer = me.check(Some(&hello)).expect("cluster and id fit");
             voters.check(&peer, &hello, blank)
         };
-        assert_eq!(greet(&other, false), Ok(()));
-        let refused = greet(&formatted_anew, false).expect_err("another disk");
+        assert_eq!(send_hello(&other, false), Ok(()));
+        let refused = send_hello(&formatted_again, false).expect_err("another disk");
         assert!(
             refused.to_string().contains(&other.directory_id.to_string()),
             "{refused}"
         );
-        assert!(matches!(greet(&other, true), Err(HandshakeError::Blank { .. })));
+        assert!(matches!(
+            send_hello(&other, true),
+            Err(HandshakeError::Blank { .. })
+        ));
 
         let hello = voters.hello(&me, other.node_id, Some(102));
         assert_eq!(
@@ -419,23 +461,23 @@ mod tests {
     fn who_takes_anothers_place_is_heard_by_those_that_do_not_know_yet() {
         let (me, old, new) = (node(101), node(102), node(102));
         let raft_id = raft_id_of(me.directory_id);
-        let voters = Voters::new(&me, (raft_id, "me:1"), &list(), BTreeMap::new());
+        let voters = VoterRegistry::new(&me, (raft_id, "me:1"), &list(), BTreeMap::new());
         let member = |of: &NodeIdentity, address: &str| Voter {
             address: address.to_owned(),
             directory_id: of.directory_id,
             node_id: Some(of.node_id),
         };
         voters.member(raft_id_of(old.directory_id), &member(&old, "old:2"));
-        let greet = |expected| {
+        let send_hello = |expected| {
             let mut hello = new.hello(Some(me.node_id));
             hello.raft_id = Some(raft_id_of(new.directory_id));
             hello.expected_raft_id = expected;
             let peer = me.check(Some(&hello)).expect("cluster and id fit");
             voters.check(&peer, &hello, false)
         };
-        assert_eq!(greet(Some(raft_id)), Ok(()));
+        assert_eq!(send_hello(Some(raft_id)), Ok(()));
         for other in [None, Some(101)] {
-            let refused = greet(other).expect_err("it is meant for the voter of another disk");
+            let refused = send_hello(other).expect_err("it is meant for the voter of another disk");
             assert!(matches!(refused, HandshakeError::OtherMember { .. }), "{refused}");
         }
 

@@ -9,10 +9,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::{ActiveView, Controller, ControllerConfig, ControllerHandle, RaftSettings};
+use controller::{ActiveControllerView, Controller, ControllerConfig, ControllerHandle, RaftSettings};
 use metadata::configs::NodeDefaults;
 use metadata::{ClusterImage, SnapshotReader};
-use protocol::features::{SUPPORTED, Supported};
+use protocol::features::{SUPPORTED, SupportedFeatureRange};
 use protocol::grpc::v1::broker_message::Message as FromBroker;
 use protocol::grpc::v1::broker_session_client::BrokerSessionClient;
 use protocol::grpc::v1::controller_client::ControllerClient;
@@ -137,6 +137,7 @@ impl Quorum {
             log_dir: seat.dir.path().to_owned(),
             voters,
             address: seat.address.to_string(),
+            bootstrap_servers: Vec::new(),
             session_timeout,
             rebalance_interval: None,
             defaults: NodeDefaults::default(),
@@ -223,9 +224,9 @@ impl Quorum {
         loop {
             self.active().await;
             let before = views();
-            let answer = ask().await;
+            let response = ask().await;
             if views() == before {
-                return answer;
+                return response;
             }
             assert!(Instant::now() < deadline, "no controller stays active");
         }
@@ -245,7 +246,11 @@ impl Quorum {
         image.clone()
     }
 
-    pub(crate) async fn view(&self, i: usize, wanted: impl FnMut(&ActiveView) -> bool) -> ActiveView {
+    pub(crate) async fn view(
+        &self,
+        i: usize,
+        wanted: impl FnMut(&ActiveControllerView) -> bool,
+    ) -> ActiveControllerView {
         let mut views = self.handle(i).active();
         let view = timeout(TIMEOUT, views.wait_for(wanted))
             .await
@@ -552,7 +557,7 @@ pub(crate) fn hello(id: BrokerId, incarnation: IncarnationId, directory: Directo
         incarnation_id: incarnation.to_vec().into(),
         protocol_version: LOWEST_INTERNAL_VERSION,
         expected_node_id: -1,
-        features: SUPPORTED.iter().map(Supported::to_wire).collect(),
+        features: SUPPORTED.iter().map(SupportedFeatureRange::to_wire).collect(),
         ..InternalHello::default()
     }
 }

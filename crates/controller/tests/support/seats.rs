@@ -69,6 +69,7 @@ impl Seat {
             log_dir: self.dir.path().to_owned(),
             voters: voters.to_vec(),
             address: self.address.to_string(),
+            bootstrap_servers: Vec::new(),
             session_timeout: SESSION_TIMEOUT,
             rebalance_interval: None,
             defaults: NodeDefaults::default(),
@@ -117,8 +118,8 @@ impl Running {
     /// Waits until it says that it waits, with this word in the sentence.
     pub(crate) async fn waits(&self, word: &str) -> String {
         let mut waits = self.handle.waits();
-        let said = |why: &Option<String>| why.as_ref().is_some_and(|why| why.contains(word));
-        let why = timeout(TIMEOUT, waits.wait_for(said)).await;
+        let output = |why: &Option<String>| why.as_ref().is_some_and(|why| why.contains(word));
+        let why = timeout(TIMEOUT, waits.wait_for(output)).await;
         let why = why.unwrap_or_else(|_| panic!("it never says {word}: {:?}", self.handle.waits().borrow()));
         let mut active = self.handle.active();
         let nobody = active.wait_for(|view| view.active.is_none());

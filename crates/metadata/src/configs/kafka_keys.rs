@@ -1,7 +1,7 @@
 //! The tables, held against the list of Kafka's own keys in `kafka_keys.tsv`.
 
 use super::{
-    ConfigDef, ConfigKind, IGNORED_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS, is_known_but_absent, list_items,
+    ConfigDef, ConfigType, IGNORED_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS, is_known_but_absent, list_items,
 };
 
 /// Kafka's keys whose default is another one here; `docs/coming-from-kafka.md` and the keys' own texts say why.
@@ -23,14 +23,14 @@ const OUR_DEFAULTS: [&str; 12] = [
 /// A key of Kafka's that its own tests alone set.
 const OF_KAFKAS_TESTS: &str = "internal.segment.bytes";
 
-struct Key {
+struct KafkaConfigKey {
     of_topic: bool,
     name: &'static str,
-    kind: ConfigKind,
+    kind: ConfigType,
     default: &'static str,
 }
 
-fn keys() -> Vec<Key> {
+fn keys() -> Vec<KafkaConfigKey> {
     let lines = include_str!("kafka_keys.tsv").lines();
     lines
         .filter(|line| !line.starts_with('#'))
@@ -39,17 +39,17 @@ fn keys() -> Vec<Key> {
             let [scope, name, kind, default, ..] = fields[..] else {
                 panic!("{line:?} has too few fields");
             };
-            Key {
+            KafkaConfigKey {
                 of_topic: scope == "T",
                 name,
                 kind: match kind {
-                    "BOOLEAN" => ConfigKind::Boolean,
-                    "INT" | "SHORT" => ConfigKind::Int,
-                    "LONG" => ConfigKind::Long,
-                    "DOUBLE" => ConfigKind::Double,
-                    "LIST" => ConfigKind::List,
-                    "STRING" | "CLASS" => ConfigKind::String,
-                    "PASSWORD" => ConfigKind::Password,
+                    "BOOLEAN" => ConfigType::Boolean,
+                    "INT" | "SHORT" => ConfigType::Int,
+                    "LONG" => ConfigType::Long,
+                    "DOUBLE" => ConfigType::Double,
+                    "LIST" => ConfigType::List,
+                    "STRING" | "CLASS" => ConfigType::String,
+                    "PASSWORD" => ConfigType::Password,
                     other => panic!("{name} is of an unknown type {other}"),
                 },
                 default,
@@ -58,7 +58,7 @@ fn keys() -> Vec<Key> {
         .collect()
 }
 
-fn find(key: &Key) -> Option<&'static ConfigDef> {
+fn find(key: &KafkaConfigKey) -> Option<&'static ConfigDef> {
     let tables: &[&[ConfigDef]] = if key.of_topic {
         &[TOPIC_CONFIGS]
     } else {
@@ -74,7 +74,7 @@ fn every_key_of_kafka_s_is_known() {
     assert!(keys.len() > 300);
     for key in keys.iter().filter(|key| key.name != OF_KAFKAS_TESTS) {
         let known = find(key).is_some() || (!key.of_topic && is_known_but_absent(key.name));
-        assert!(known, "{} is Kafka's, and nobody knows it", key.name);
+        assert!(known, "the Kafka key {} is missing from Ottla's tables", key.name);
     }
 }
 
@@ -87,12 +87,30 @@ fn types_and_defaults_are_kafka_s() {
         assert!(def.kind == key.kind || split, "{}: {:?}", key.name, def.kind);
         let theirs = key.default.trim_matches(['[', ']']);
         let same = match def.default {
-            Some(ours) if key.kind == ConfigKind::List => list_items(ours) == list_items(theirs),
+            Some(ours) if key.kind == ConfigType::List => list_items(ours) == list_items(theirs),
             Some(ours) => ours == theirs.replace("null", ""),
             None => theirs == "null",
         };
         let listed = OUR_DEFAULTS.contains(&key.name);
         assert_ne!(same, listed, "{}: {:?}, theirs {theirs}", key.name, def.default);
+    }
+}
+
+#[test]
+fn reported_defaults_match_both_tables() {
+    for different in super::DIFFERENT_DEFAULTS {
+        let key = keys()
+            .into_iter()
+            .find(|key| key.name == different.key)
+            .expect("Kafka's key");
+        assert_eq!(key.default, different.kafka);
+        assert!(OUR_DEFAULTS.contains(&key.name));
+        let ours = super::node_default(key.name);
+        assert!(
+            ours.is_none_or(|ours| different.ottla.starts_with(&format!("{ours},"))),
+            "{}",
+            key.name
+        );
     }
 }
 

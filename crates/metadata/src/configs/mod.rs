@@ -16,6 +16,7 @@ mod cleaner_settings;
 mod connection_limits;
 mod def;
 mod describe;
+mod different_defaults;
 mod disk_reserve;
 mod follower_cache;
 mod group_table;
@@ -40,8 +41,9 @@ pub use balancer_settings::{BalancerSettings, drained_record, is_drained, is_own
 pub use cleaner_settings::CleanerSettings;
 pub use connection_limits::{BrokerConnectionLimits, ListenerConnectionLimits, address_connection_rate};
 pub use def::list_items;
-pub use def::{ConfigDef, ConfigError, ConfigKind, HIDDEN, Synonym, UpdateMode, Valid};
+pub use def::{BrokerSynonym, ConfigDef, ConfigError, ConfigType, HIDDEN, UpdateMode, ValidValues};
 pub use describe::{ConfigSynonym, DescribedConfig, describe, effective_value};
+pub use different_defaults::{DIFFERENT_DEFAULTS, DifferentDefault};
 pub use disk_reserve::disk_reserve;
 pub use follower_cache::follower_cache_bytes;
 pub use group_table::GROUP_CONFIGS;
@@ -60,4 +62,4 @@ pub use topic_settings::{
     unclean_leader_election,
 };
 pub use topic_table::TOPIC_CONFIGS;
-pub use validate::{Scope, config_kind, validate};
+pub use validate::{ConfigScope, config_kind, validate};

@@ -6,16 +6,16 @@ use anyhow::Context;
 use protocol::{ClusterId, DirectoryId};
 use storage::format::meta_properties;
 
-use super::format::directories;
+use super::format::{directories, reject_kafka_directories};
 use crate::{
-    config::{Layers, NodeConfig},
+    config::{ConfigLayers, NodeConfig},
     logging, roles,
 };
 use cli::printable::eprint_line;
 
 /// Run a whole cluster in one process, without any configuration.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Dev {
+pub(crate) struct DevArgs {
     /// The data directory. It is formatted on the first start.
     #[arg(long, default_value = "ottla-dev", value_name = "DIR")]
     data: PathBuf,
@@ -27,7 +27,7 @@ pub(crate) struct Dev {
     settings: Vec<String>,
 }
 
-impl Dev {
+impl DevArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let above = |distance: u16| {
             self.port.checked_add(distance).with_context(|| {
@@ -41,7 +41,7 @@ impl Dev {
         let listeners = format!(
             "PLAINTEXT://127.0.0.1:{port},INTERNAL://127.0.0.1:{internal},CONTROLLER://127.0.0.1:{controller}"
         );
-        let properties = Layers::default()
+        let properties = ConfigLayers::default()
             .with_values([
                 ("process.roles", "broker,controller".to_owned()),
                 ("node.id", "1".to_owned()),
@@ -63,6 +63,7 @@ impl Dev {
             .with_settings(&self.settings)?
             .resolve()?;
         let node = NodeConfig::from_properties(properties)?;
+        reject_kafka_directories(&node)?;
         format(&node)?;
         logging::init();
         eprint_line!(

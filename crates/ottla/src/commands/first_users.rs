@@ -14,7 +14,7 @@ use cli::printable::eprint_line;
 
 /// One user with a credential.
 #[derive(Debug, PartialEq)]
-struct FirstUser {
+struct InitialScramUser {
     name: String,
     mechanism: ScramMechanism,
     credential: ScramCredential,
@@ -22,16 +22,16 @@ struct FirstUser {
 
 /// The users that a cluster is bootstrapped with.
 #[derive(Debug, clap::Args)]
-pub(super) struct FirstUsers {
+pub(super) struct InitialScramUsers {
     /// An initial SCRAM user for a new cluster, as SCRAM-SHA-256=[name=admin,password=SECRET], or with salt,
     /// saltedpassword and iterations. Use the same value on all controllers: the one that bootstraps the cluster writes
     /// its users to the metadata.
-    #[arg(long, value_name = "MECHANISM=[...]", value_parser = StringValueParser::new().map(Secret::new))]
+    #[arg(long, short = 'S', value_name = "MECHANISM=[...]", value_parser = StringValueParser::new().map(Secret::new))]
     add_scram: Vec<Secret>,
 }
 
 #[cfg(test)]
-impl FirstUsers {
+impl InitialScramUsers {
     pub(super) fn of<const N: usize>(arguments: [&str; N]) -> Self {
         Self {
             add_scram: arguments.map(Secret::new).to_vec(),
@@ -39,13 +39,14 @@ impl FirstUsers {
     }
 }
 
-impl FirstUsers {
+impl InitialScramUsers {
     /// The credentials to store for the controllers, or `None` if no user is given. Errors never contain secrets.
     pub(super) fn credentials(&self) -> anyhow::Result<Option<FirstCredentials>> {
         let arguments = self.add_scram.iter().map(Secret::expose);
         let users: Vec<_> = arguments.map(first_user).collect::<anyhow::Result<_>>()?;
         for (i, user) in users.iter().enumerate() {
-            let same = |other: &FirstUser| (&other.name, other.mechanism) == (&user.name, user.mechanism);
+            let same =
+                |other: &InitialScramUser| (&other.name, other.mechanism) == (&user.name, user.mechanism);
             let name = user.mechanism.name();
             ensure!(
                 !users[..i].iter().any(same),
@@ -60,6 +61,22 @@ impl FirstUsers {
     }
 }
 
+/// The credentials of the users that a container's variables define, or `None` if there are none.
+pub(super) fn credentials_of(
+    users: &[crate::config::InitialUser],
+) -> anyhow::Result<Option<FirstCredentials>> {
+    let mut credentials = Vec::new();
+    for user in users {
+        let mechanism = passwords::mechanism(&user.mechanism)?;
+        let credential = passwords::credential(mechanism, *ITERATIONS.start(), &user.password)?;
+        credentials.push((user.name.as_str(), mechanism, credential));
+    }
+    let credentials = credentials
+        .iter()
+        .map(|(name, mechanism, credential)| (*name, *mechanism, credential));
+    Ok((!users.is_empty()).then(|| FirstCredentials::new(credentials)))
+}
+
 /// Reports that `--add-scram` was ignored for a directory that was formatted before. This is not an error, because
 /// containers run the same `format --ignore-formatted` command before every start.
 pub(super) fn warn_not_added(dir: &std::path::Path) {
@@ -70,7 +87,7 @@ pub(super) fn warn_not_added(dir: &std::path::Path) {
     );
 }
 
-fn first_user(argument: &str) -> anyhow::Result<FirstUser> {
+fn first_user(argument: &str) -> anyhow::Result<InitialScramUser> {
     let expected = "--add-scram expects SCRAM-SHA-256=[name=NAME,password=PASSWORD]";
     let (mechanism, settings) = argument.trim().split_once('=').context(expected)?;
     let mechanism = passwords::mechanism(mechanism)?;
@@ -110,9 +127,12 @@ fn first_user(argument: &str) -> anyhow::Result<FirstUser> {
         _ => bail!("--add-scram needs either password or saltedpassword for {name:?}"),
     };
     if let Some(unknown) = settings.keys().next() {
-        bail!("{unknown:?} is no setting of --add-scram: name, password, salt, saltedpassword, iterations");
+        bail!(
+            "{unknown:?} is not an option of --add-scram; expected name, password, salt, saltedpassword or \
+         iterations"
+        );
     }
-    Ok(FirstUser {
+    Ok(InitialScramUser {
         name,
         mechanism,
         credential,
@@ -197,7 +217,7 @@ mod tests {
             let error = first_user(wrong).expect_err(wrong);
             assert!(!format!("{error:?}").contains("Geheim"), "{error:?}");
         }
-        let twice = FirstUsers::of([
+        let twice = InitialScramUsers::of([
             "SCRAM-SHA-256=[name=a,password=b]",
             "SCRAM-SHA-256=[name=a,password=c]",
         ]);

@@ -1,18 +1,25 @@
-//! `ottla format`: gives a node's log directories their identity.
+//! `ottla format`: gives a node's log directories their identity. It takes the arguments of `kafka-storage format`.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
+use cli::printable::{eprint_line, print_line};
+use controller::first_credentials::FirstCredentials;
 use protocol::{ClusterId, DirectoryId};
 use storage::format::meta_properties;
 
-use super::first_users::{self, FirstUsers};
-use crate::config::{Layers, NodeConfig};
-use cli::printable::print_line;
+use super::{
+    first_users::{self, InitialScramUsers},
+    initial_quorum::InitialQuorum,
+};
+use crate::config::{self, NodeConfig};
 
 /// Write the identity of a cluster and a node into its log directories, once, before the first start.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Format {
+pub(crate) struct FormatArgs {
     /// The cluster id, identical on every node. Generate one with `ottla random-cluster-id`.
     #[arg(long, short = 't', allow_hyphen_values = true)]
     cluster_id: String,
@@ -23,83 +30,133 @@ pub(crate) struct Format {
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
     /// Skip directories that are already formatted for this node and cluster.
-    #[arg(long)]
+    #[arg(long, short = 'g')]
     ignore_formatted: bool,
-    /// Format a controller that will join an existing quorum (`ottla quorum add`) and never bootstraps a new one.
-    #[arg(long, env = "OTTLA_NO_INITIAL_CONTROLLERS")]
-    no_initial_controllers: bool,
     #[command(flatten)]
-    first_users: FirstUsers,
+    quorum: QuorumArguments,
+    #[command(flatten)]
+    first_users: InitialScramUsers,
+    /// A Kafka release, such as 3.9 or 4.0-IV3. It has no effect: a new cluster starts at Ottla's newest feature levels.
+    #[arg(long, short, value_name = "VERSION", value_parser = release_version)]
+    release_version: Option<String>,
+    /// A Kafka feature level. It has no effect, like --release-version.
+    #[arg(long, short, value_name = "NAME=LEVEL", value_parser = feature)]
+    feature: Vec<String>,
 }
 
-impl Format {
+#[derive(Debug, clap::Args)]
+#[group(multiple = false)]
+struct QuorumArguments {
+    /// Format a controller that bootstraps a new quorum as its only voter.
+    #[arg(long, short)]
+    standalone: bool,
+    /// The voters of a new quorum, identical on all of them. Directory ids are accepted and not used, so that a
+    /// reformatted disk cannot pass for the lost one.
+    #[arg(long, short = 'I', value_name = "ID@HOST:PORT[:DIRECTORY],...")]
+    initial_controllers: Option<String>,
+    /// Format a controller that will join an existing quorum (`ottla quorum add`) and never bootstraps a new one.
+    #[arg(long, short = 'N', env = "OTTLA_NO_INITIAL_CONTROLLERS")]
+    no_initial_controllers: bool,
+}
+
+fn release_version(text: &str) -> anyhow::Result<String> {
+    let (release, revision) = text.split_once("-IV").unwrap_or((text, "0"));
+    let mut numbers = release.split('.').chain([revision]);
+    ensure!(
+        release.contains('.') && numbers.all(|number| number.parse::<u16>().is_ok()),
+        "expected a Kafka release such as 3.9 or 4.0-IV3"
+    );
+    Ok(text.to_owned())
+}
+
+fn feature(text: &str) -> anyhow::Result<String> {
+    let level = text.split_once('=').map(|(_, level)| level.trim().parse::<i16>());
+    ensure!(
+        matches!(level, Some(Ok(_))),
+        "expected NAME=LEVEL, such as kraft.version=1"
+    );
+    Ok(text.to_owned())
+}
+
+impl FormatArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        let cluster_id = ClusterId::new(self.cluster_id)?;
-        let properties = Layers::default()
-            .with_file(&self.config)?
-            .with_environment(std::env::vars())
-            .with_settings(&self.settings)?
-            .resolve()?;
-        let node = NodeConfig::from_properties(properties)?;
-        let first_credentials = self.first_users.credentials()?;
+        let cluster_id = ClusterId::new(self.cluster_id.trim())?;
+        let node = NodeConfig::from_properties(config::load(Some(&self.config), &self.settings)?)?;
+        let quorum = match &self.quorum {
+            QuorumArguments { standalone: true, .. } => InitialQuorum::standalone(&node)?,
+            QuorumArguments {
+                initial_controllers: Some(list),
+                ..
+            } => InitialQuorum::of_list(&node, list)?,
+            QuorumArguments {
+                no_initial_controllers: true,
+                ..
+            } => InitialQuorum::Joins,
+            _ => InitialQuorum::Configured,
+        };
+        let credentials = match (self.first_users.credentials()?, &node.properties.auto_format) {
+            (None, Some(container)) => first_users::credentials_of(&container.users)?,
+            (given, _) => given,
+        };
         let metadata_dir = node.controller.as_ref().map(|controller| &controller.log_dir);
-        ensure!(
-            first_credentials.is_none() || metadata_dir.is_some(),
-            "node {} is not a controller: --add-scram applies only to controllers",
-            node.node_id
-        );
-        ensure!(
-            !self.no_initial_controllers || metadata_dir.is_some(),
-            "node {} is not a controller: --no-initial-controllers applies only to controllers",
-            node.node_id
-        );
+        // Validate every directory before writing to any.
+        let mut blank = Vec::new();
         for dir in directories(&node) {
-            std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-            match meta_properties::load(&dir)? {
-                None => {
-                    // Write the credentials first, so that every formatted directory has them.
-                    if let Some(credentials) = &first_credentials
-                        && metadata_dir == Some(&dir)
-                    {
-                        credentials
-                            .store(&dir)
-                            .with_context(|| format!("cannot write to {}", dir.display()))?;
-                    }
-                    if self.no_initial_controllers && metadata_dir == Some(&dir) {
-                        controller::join_only(&dir)
-                            .with_context(|| format!("cannot write to {}", dir.display()))?;
-                    }
-                    let made = meta_properties::format(
-                        &dir,
-                        Some(&cluster_id),
-                        node.node_id,
-                        DirectoryId::random(),
-                    )?;
-                    print_line!(
-                        "formatted {} for node {} of cluster {cluster_id}, directory {}",
-                        dir.display(),
-                        node.node_id,
-                        made.directory_id
-                    );
-                }
-                Some(found) => {
-                    found.verify(&dir, Some(&cluster_id), node.node_id)?;
-                    if first_credentials.is_some() && metadata_dir == Some(&dir) {
-                        first_users::warn_not_added(&dir);
-                    }
-                    if !self.ignore_formatted {
-                        bail!(
-                            "{} is formatted already for node {} of this cluster; use --ignore-formatted to skip it",
-                            dir.display(),
-                            node.node_id
-                        );
-                    }
-                    print_line!("{} is formatted already", dir.display());
-                }
+            let Some(found) = meta_properties::load(&dir)? else {
+                blank.push(dir);
+                continue;
+            };
+            found.verify(&dir, Some(&cluster_id), node.node_id)?;
+            if credentials.is_some() && metadata_dir == Some(&dir) {
+                first_users::warn_not_added(&dir);
             }
+            ensure!(
+                self.ignore_formatted,
+                "{} is formatted already for node {} of this cluster; use --ignore-formatted to skip it",
+                dir.display(),
+                node.node_id
+            );
+            print_line!("{} is formatted already", dir.display());
+        }
+        if credentials.is_some() && metadata_dir.is_none() {
+            eprint_line!(
+                "ottla: node {} is not a controller: --add-scram has an effect only on controllers",
+                node.node_id
+            );
+        }
+        if self.release_version.is_some() || !self.feature.is_empty() {
+            eprint_line!(
+                "ottla: --release-version and --feature have no effect: a new cluster starts at Ottla's newest feature \
+                 levels (`ottla features describe`)"
+            );
+        }
+        for dir in blank {
+            std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+            if metadata_dir == Some(&dir) {
+                prepare_controller(&dir, &quorum, credentials.as_ref())?;
+            }
+            let made = meta_properties::format(&dir, Some(&cluster_id), node.node_id, DirectoryId::random())?;
+            print_line!(
+                "formatted {} for node {} of cluster {cluster_id}, directory {}",
+                dir.display(),
+                node.node_id,
+                made.directory_id
+            );
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// Writes what a new controller needs besides its identity. Call it first, so that every formatted directory has it.
+pub(super) fn prepare_controller(
+    dir: &Path,
+    quorum: &InitialQuorum,
+    credentials: Option<&FirstCredentials>,
+) -> anyhow::Result<()> {
+    let stored = credentials.map_or(Ok(()), |credentials| credentials.store(dir));
+    stored
+        .and_then(|()| quorum.store(dir))
+        .with_context(|| format!("cannot write to {}", dir.display()))
 }
 
 /// Every directory that has an identity: those of the partitions and that of the metadata log.
@@ -117,4 +174,37 @@ pub(super) fn directories(node: &NodeConfig) -> Vec<PathBuf> {
     dirs.sort();
     dirs.dedup();
     dirs
+}
+
+/// Fails if any of the node's directories is Kafka's. Call it before writing to any of them.
+pub(super) fn reject_kafka_directories(node: &NodeConfig) -> anyhow::Result<()> {
+    let dirs = directories(node);
+    Ok(dirs
+        .iter()
+        .try_for_each(|dir| storage::format::kafka_directory::check(dir))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use crate::Arguments;
+
+    #[test]
+    fn the_arguments_of_kafka_storage_are_accepted() {
+        let parses = |more: &str| {
+            Arguments::try_parse_from(format!("ottla format -t id -c file {more}").split(' ')).is_ok()
+        };
+        for more in [
+            "--standalone --release-version 3.9-IV0 --feature kraft.version=1 --ignore-formatted",
+            "-s -g -r 4.1.0 -f group.version=1 -S SCRAM-SHA-256=[name=a,password=b]",
+            "-I 1@a:1:JEXY6aqzQY-32P5TStzaFg",
+            "-N",
+        ] {
+            assert!(parses(more), "{more}");
+        }
+        for more in ["-s -N", "-s -I 1@a:1", "-r latest", "-f kraft.version"] {
+            assert!(!parses(more), "{more}");
+        }
+    }
 }

@@ -2,8 +2,10 @@
 
 #[cfg(test)]
 mod advice_tests;
+mod auto_format;
 mod certificates;
 mod completions;
+mod config_check;
 mod dev;
 mod dump_log;
 mod first_users;
@@ -12,6 +14,7 @@ mod format_quorum;
 mod healthcheck;
 #[cfg(test)]
 mod help_tests;
+mod initial_quorum;
 mod man_pages;
 mod quorum;
 mod quorum_recover;
@@ -33,75 +36,77 @@ pub(crate) enum Command {
     #[command(
         after_help = "Example:\n  ottla format --cluster-id MkU3OEVBNTcwNTJENDM2Qg --config node.properties"
     )]
-    Format(format::Format),
+    Format(format::FormatArgs),
     /// Format the directories of all controllers of a new cluster, once.
     #[command(after_help = "Example:\n  ottla format-quorum 101=/data/101 102=/data/102 103=/data/103")]
-    FormatQuorum(format_quorum::FormatQuorum),
+    FormatQuorum(format_quorum::FormatQuorumArgs),
     /// Create a certificate authority, and issue certificates for nodes and clients.
-    Certificates(certificates::Certificates),
+    Certificates(certificates::CertificatesArgs),
     /// Print a new cluster id for `ottla format`.
     #[command(after_help = "Example:\n  ottla random-cluster-id")]
     RandomClusterId,
     /// Run a node as a controller, a broker or both, according to its configuration.
     #[command(after_help = "Example:\n  ottla server --config node.properties")]
-    Server(server::Server),
+    Server(server::ServerArgs),
+    /// Check a node's configuration file without starting the node.
+    Config(config_check::Config),
     /// Run a whole cluster in one process, without any configuration.
     #[command(after_help = "Example:\n  ottla dev --data /tmp/ottla-dev --set num.partitions=3")]
-    Dev(dev::Dev),
+    Dev(dev::DevArgs),
     /// Create, list, describe and delete topics.
-    Topics(admin::Topics),
+    Topics(admin::TopicsArgs),
     /// List, describe and delete consumer groups, show their lag, and reset their offsets.
-    Groups(admin::Groups),
+    Groups(admin::GroupsArgs),
     /// List, describe and abort transactions, and find hanging ones.
-    Transactions(admin::Transactions),
+    Transactions(admin::TransactionsArgs),
     /// Describe and alter configurations.
-    Configs(admin::Configs),
+    Configs(admin::ConfigsArgs),
     /// List, add and remove ACLs, and explain authorization decisions.
-    Acls(admin::Acls),
+    Acls(admin::AclsArgs),
     /// List SCRAM users, and set or remove their passwords.
-    Users(admin::Users),
+    Users(admin::UsersArgs),
     /// List, set and remove quotas for users, clients and IP addresses.
-    Quotas(admin::Quotas),
+    Quotas(admin::QuotasArgs),
     /// Show the nodes of the cluster.
-    Cluster(admin::Cluster),
+    Cluster(admin::ClusterArgs),
     /// Diagnose problems with a cluster or the connection to it, and suggest fixes.
     ///
     /// Exit code 0: no problem was found. 1: there is a problem. 2: none was found, but not everything could be
     /// checked.
     #[command(after_help = "Example:\n  ottla doctor --bootstrap-server broker-1:9092")]
-    Doctor(admin::Doctor),
+    Doctor(admin::DoctorArgs),
     /// Watch health, nodes, topics and consumer groups in the terminal.
     #[command(after_help = "Example:\n  ottla top --interval 5")]
-    Top(admin::Top),
+    Top(admin::TopArgs),
     /// List, describe, drain, shut down, decommission and unregister brokers.
-    Brokers(admin::Brokers),
+    Brokers(admin::BrokersArgs),
     /// Show and change the cluster's finalized feature levels.
-    Features(admin::Features),
+    Features(admin::FeaturesArgs),
     /// Show the controllers, and add, remove and replace them while the cluster runs.
-    Quorum(quorum::Quorum),
+    Quorum(quorum::QuorumArgs),
     /// Elect the leaders of partitions.
-    Leaders(admin::Leaders),
+    Leaders(admin::LeadersArgs),
     /// Reassign partitions, show reassignment progress, and recover offline partitions.
-    Partitions(admin::Partitions),
+    Partitions(admin::PartitionsArgs),
     /// Show which replicas the automatic balancer is moving, and why.
-    Balance(admin::Balance),
+    Balance(admin::BalanceArgs),
     /// Write lines from standard input to a topic.
     #[command(after_help = "Example:\n  ottla produce orders --key-separator : < orders.txt")]
-    Produce(data::Produce),
+    Produce(data::ProduceArgs),
     /// Print the records of a topic as lines.
     #[command(after_help = "Example:\n  ottla consume orders --from-beginning --exit")]
-    Consume(data::Consume),
+    Consume(data::ConsumeArgs),
     /// Print segment files of a log.
     #[command(after_help = "Example:\n  ottla dump-log --print-data-log orders-0/00000000000000000000.log")]
-    DumpLog(dump_log::DumpLog),
+    DumpLog(dump_log::DumpLogArgs),
     /// Check whether a node is ready.
     #[command(after_help = "Example:\n  ottla healthcheck --address localhost:9092 --wait 30000")]
-    Healthcheck(healthcheck::Healthcheck),
+    Healthcheck(healthcheck::HealthcheckArgs),
     /// Print a shell completion script.
-    Completions(completions::Completions),
+    Completions(completions::CompletionsArgs),
     /// Write a manual page for every command into a directory.
     #[command(after_help = "Example:\n  ottla man-pages /usr/local/share/man/man1")]
-    ManPages(man_pages::ManPages),
+    ManPages(man_pages::ManPagesArgs),
 }
 
 impl Command {
@@ -116,6 +121,7 @@ impl Command {
                 Ok(ExitCode::SUCCESS)
             }
             Self::Server(command) => command.run(),
+            Self::Config(command) => command.run(),
             Self::Dev(command) => command.run(),
             Self::Topics(command) => command.run(),
             Self::Groups(command) => command.run(),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use broker::control_plane::session::read_stored_metadata;
-use controller::quorum_recovery::{KnownNodes, Survivor, SurvivorConfig};
+use controller::quorum_recovery::{KnownNodes, SurvivingController, SurvivingControllerConfig};
 use protocol::BrokerId;
 use server::listener::PeerPolicy;
 use storage::format::meta_properties;
@@ -22,7 +22,7 @@ use cli::printable::{eprint_line, eprint_report, print_line};
 
 /// The controller to recover, and further places to look for metadata.
 #[derive(Debug, clap::Args)]
-pub(super) struct Recover {
+pub(super) struct RecoverQuorumArgs {
     /// The properties file of the controller that becomes the new quorum. It must be stopped. Its directory may be empty.
     #[arg(long, short)]
     config: PathBuf,
@@ -43,7 +43,7 @@ pub(super) struct Recover {
     yes: bool,
 }
 
-impl Recover {
+impl RecoverQuorumArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let properties = config::load(Some(&self.config), &self.settings)?;
         let node = NodeConfig::from_properties(properties)?;
@@ -62,7 +62,7 @@ impl Recover {
             .with_context(|| format!("node {own} is not a controller"))?;
         let security = NodeSecurity::load(&node.node_security)?;
         let voters = node.voters.iter();
-        let survivor = Survivor::open(SurvivorConfig {
+        let survivor = SurvivingController::open(SurvivingControllerConfig {
             node_id: own,
             log_dir: settings.log_dir.clone(),
             address: settings.advertised.to_string(),

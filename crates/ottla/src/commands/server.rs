@@ -2,31 +2,41 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
+use super::{auto_format, format};
 use crate::{
-    config::{Layers, NodeConfig},
+    config::{self, NodeConfig},
     logging, roles,
 };
 
 /// Run a node: a controller, a broker or both, as its configuration says.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Server {
+pub(crate) struct ServerArgs {
+    /// The node's properties file, as `kafka-server-start` takes it. Without a file, the node is configured by the
+    /// variables of Kafka's container images.
+    #[arg(conflicts_with = "config")]
+    file: Option<PathBuf>,
     /// The node's properties file, with Kafka's keys.
     #[arg(long, short)]
-    config: PathBuf,
+    config: Option<PathBuf>,
     /// Override a key of the file. `OTTLA_NODE_ID=7` in the environment overrides `node.id` too.
-    #[arg(long = "set", value_name = "KEY=VALUE")]
+    #[arg(long = "set", visible_alias = "override", value_name = "KEY=VALUE")]
     settings: Vec<String>,
 }
 
-impl Server {
+impl ServerArgs {
+    /// The configuration that these arguments and the environment describe.
+    pub(super) fn node(&self) -> anyhow::Result<NodeConfig> {
+        let file = self.config.as_ref().or(self.file.as_ref());
+        NodeConfig::from_properties(config::load(file.map(PathBuf::as_path), &self.settings)?)
+    }
+
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        let properties = Layers::default()
-            .with_file(&self.config)?
-            .with_environment(std::env::vars())
-            .with_settings(&self.settings)?
-            .resolve()?;
-        let node = NodeConfig::from_properties(properties)?;
+        let mut node = self.node()?;
+        format::reject_kafka_directories(&node)?;
         logging::init();
+        if let Some(settings) = node.properties.auto_format.clone() {
+            auto_format::run(&mut node, &settings)?;
+        }
         roles::run(node)
     }
 }

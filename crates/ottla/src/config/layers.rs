@@ -1,32 +1,36 @@
 //! The sources of configuration values and their precedence.
 //!
 //! The file uses Kafka's keys. The environment variable `OTTLA_NODE_ID` overrides `node.id`, and `--set key=value`
-//! overrides both. An unknown key is an error that suggests the closest known key. A Kafka key that Ottla does not
-//! support is a warning. So is an unknown variable, because Kubernetes sets `OTTLA_PORT` and `OTTLA_SERVICE_HOST` in
-//! every container next to a service named `ottla`.
+//! overrides both. In container mode, `KAFKA_NODE_ID` lies between the file and `OTTLA_NODE_ID`.
+//!
+//! A misspelt key is an error that suggests the closest known key. A Kafka key that Ottla does not support is a warning,
+//! as is another vendor's key. So is an unknown variable, because Kubernetes sets `OTTLA_PORT` and `OTTLA_SERVICE_HOST`
+//! in every container next to a service named `ottla`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs::File,
-    io::BufReader,
-    path::Path,
-};
+use std::{collections::BTreeMap, fs::File, io::Read, path::Path};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use metadata::{
     ClusterImage,
     configs::{
-        CleanerSettings, ConfigError, ConfigKind, HIDDEN, NodeDefaults, Scope, config_kind,
+        CleanerSettings, ConfigError, ConfigScope, ConfigType, HIDDEN, NodeDefaults, config_kind,
         is_known_but_absent, key_of_variable, validate,
     },
 };
 use security::Secret;
 
-use super::unapplied;
+use super::{
+    AutoFormat, Ignored, Properties, defaults, draft::Draft, kafka_variables::KafkaVariables, unapplied,
+    unknown_keys,
+};
 use cli::providers;
 
+/// The largest properties file.
+const MAX_FILE_BYTES: u64 = 16 << 20;
+
 /// Environment variables that are not configuration keys.
-const RESERVED: [&str; 5] = [
+const RESERVED: [&str; 6] = [
+    "OTTLA_KAFKA_ENV",
     "OTTLA_BOOTSTRAP_SERVER",
     "OTTLA_COMMAND_CONFIG",
     "OTTLA_LOG",
@@ -34,37 +38,54 @@ const RESERVED: [&str; 5] = [
     "OTTLA_NO_INITIAL_CONTROLLERS",
 ];
 
-/// Validated keys and values.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Properties {
-    /// The values as written, with secrets redacted.
-    pub(crate) values: BTreeMap<String, String>,
-    /// Passwords and keys, which are passed only to the code that needs them.
-    pub(crate) secrets: BTreeMap<String, Secret>,
-    /// Keys of Kafka's that have no effect here.
-    pub(crate) without_effect: Vec<String>,
-    /// `OTTLA_` environment variables that match no key.
-    pub(crate) strange_variables: Vec<String>,
-}
-
-/// The three sources, in the order in which they override each other.
+/// The sources, in the order in which they override each other.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Layers {
+pub(crate) struct ConfigLayers {
     file: BTreeMap<String, String>,
+    /// Present in container mode.
+    container: Option<KafkaVariables>,
     environment: BTreeMap<String, String>,
     command_line: BTreeMap<String, String>,
     strange_variables: Vec<String>,
+    /// `KAFKA_OPTS` and similar variables, which may name a JAAS file.
+    jvm_options: Secret,
+    /// Whether a controller that formats itself must join an existing quorum.
+    no_initial_controllers: bool,
 }
 
-impl Layers {
+impl ConfigLayers {
     /// Reads a properties file.
     pub(crate) fn with_file(mut self, path: &Path) -> anyhow::Result<Self> {
-        let file =
-            File::open(path).with_context(|| format!("cannot open the configuration {}", path.display()))?;
-        let values = java_properties::read(BufReader::new(file))
-            .with_context(|| format!("{} is not a properties file", path.display()))?;
-        self.file = values.into_iter().collect();
+        let mut bytes = Vec::new();
+        File::open(path)
+            .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
+            .with_context(|| format!("cannot open the configuration {}", path.display()))?;
+        let malformed = || format!("{} is not a properties file", path.display());
+        ensure!(
+            bytes.len() as u64 <= MAX_FILE_BYTES,
+            "{}: it is larger than 16 MiB",
+            malformed()
+        );
+        let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+        self.file = java_properties::read(text)
+            .with_context(malformed)?
+            .into_iter()
+            .collect();
         Ok(self)
+    }
+
+    /// Turns container mode on.
+    pub(super) fn with_container(mut self, variables: KafkaVariables, no_initial_controllers: bool) -> Self {
+        self.container = Some(variables);
+        self.no_initial_controllers = no_initial_controllers;
+        self
+    }
+
+    /// Whether the file, an `OTTLA_` variable or an argument sets this key.
+    pub(super) fn has(&self, key: &str) -> bool {
+        [&self.file, &self.environment, &self.command_line]
+            .iter()
+            .any(|layer| layer.contains_key(key))
     }
 
     /// Takes values that stand as if in a file.
@@ -95,6 +116,12 @@ impl Layers {
         self
     }
 
+    /// Takes the options that Kafka's start scripts would pass to the JVM.
+    pub(crate) fn with_jvm_options(mut self, options: String) -> Self {
+        self.jvm_options = Secret::new(options);
+        self
+    }
+
     /// Takes `--set key=value` arguments.
     pub(crate) fn with_settings(mut self, settings: &[String]) -> anyhow::Result<Self> {
         for setting in settings {
@@ -108,63 +135,138 @@ impl Layers {
 
     /// Lays the sources over each other, resolves placeholders, and validates every key and value.
     pub(crate) fn resolve(self) -> anyhow::Result<Properties> {
-        let mut values = self.file;
-        values.extend(self.environment);
-        values.extend(self.command_line.clone());
-        let provided = providers::resolve_placeholders(&mut values)?;
-        let of_no_listener = unapplied::match_listener_keys(&mut values, &self.command_line);
-        unapplied::reject_plugins(&values)?;
-        unapplied::reject_unmapped_listeners(&values)?;
-        let (absent, mut values): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            values.into_iter().partition(|(key, _)| is_known_but_absent(key));
-        for (key, value) in &values {
-            validate(Scope::Node, key, value).map_err(|error| match error {
-                // What a provider supplies may be a secret.
-                ConfigError::InvalidValue { key, why, .. } if provided.contains(&key) => {
-                    ConfigError::InvalidValue {
-                        key,
-                        value: HIDDEN.to_owned(),
-                        why,
-                    }
-                }
-                error => error,
-            })?;
+        let (properties, errors) = self.evaluate();
+        errors.into_iter().next().map_or(Ok(properties), Err)
+    }
+
+    /// Like [`ConfigLayers::resolve`], but returns the valid keys and every error.
+    pub(crate) fn evaluate(self) -> (Properties, Vec<anyhow::Error>) {
+        let mut draft = self.merge();
+        let mut properties = Properties::default();
+        match providers::resolve_placeholders(&mut draft.values) {
+            Ok(provided) => properties.provided = provided,
+            Err(error) => return (properties, vec![error]),
         }
-        let mut secrets = BTreeMap::new();
-        for (key, value) in &mut values {
-            if config_kind(Scope::Node, key)? == ConfigKind::Password && !value.trim().is_empty() {
-                let secret = std::mem::replace(value, HIDDEN.to_owned());
-                secrets.insert(key.clone(), Secret::new(secret));
-            }
+        for value in draft.values.values_mut() {
+            *value = value.trim().to_owned();
+        }
+        let mut errors = Vec::from_iter(self.complete(&mut draft, &mut properties).err());
+        errors.extend(unapplied::reject_plugins(&draft.values).err());
+        errors.extend(unapplied::reject_unmapped_listeners(&draft.values).err());
+        for (key, value) in draft.values {
+            errors.extend(add(&mut properties, key, value).err().map(Into::into));
         }
         // An operator who sets this expects ACLs to be enforced.
         let default_rule = "allow.everyone.if.no.acl.found";
-        let without_authorizer = (values.contains_key(default_rule)
-            && !values.contains_key("authorizer.class.name"))
-        .then(|| format!("{default_rule} (authorizer.class.name is not set)"));
-        let node = NodeDefaults::new(values.clone());
-        CleanerSettings::resolve(&ClusterImage::default(), &node).check()?;
-        Ok(Properties {
-            values,
-            secrets,
-            without_effect: absent
-                .into_keys()
-                .chain(of_no_listener)
-                .chain(without_authorizer)
-                .collect::<BTreeSet<_>>()
-                .into_iter()
-                .collect(),
-            strange_variables: self.strange_variables,
-        })
+        if properties.values.contains_key(default_rule)
+            && !properties.values.contains_key("authorizer.class.name")
+        {
+            properties
+                .without_effect
+                .push(format!("{default_rule} (authorizer.class.name is not set)"));
+        }
+        let node = NodeDefaults::new(properties.values.clone());
+        errors.extend(
+            CleanerSettings::resolve(&ClusterImage::default(), &node)
+                .check()
+                .err()
+                .map(Into::into),
+        );
+        properties.without_effect.sort();
+        properties.without_effect.dedup();
+        properties
+            .ignored
+            .extend(self.container.into_iter().flat_map(|container| container.ignored));
+        properties.strange_variables = self.strange_variables;
+        properties.sources = draft.sources;
+        properties.notices = draft.notices;
+        properties.notices.extend(super::tls::warnings(&properties));
+        errors.extend(super::jaas_file::apply(&mut properties, self.jvm_options.expose()).err());
+        (properties, errors)
     }
+
+    fn merge(&self) -> Draft {
+        let mut draft = Draft::default();
+        for (key, value) in &self.file {
+            draft.set(key, value, "file");
+        }
+        for (key, (value, variable)) in self.container.iter().flat_map(|container| &container.keys) {
+            draft.set(key, value, variable);
+        }
+        for (key, value) in &self.environment {
+            draft.set(
+                key,
+                value,
+                &format!("OTTLA_{}", key.replace(['.', '-'], "_").to_ascii_uppercase()),
+            );
+        }
+        for (key, value) in &self.command_line {
+            draft.set(key, value, "--set");
+        }
+        draft
+    }
+
+    /// Adds the keys that follow from others, and decides whether the node formats itself.
+    fn complete(&self, draft: &mut Draft, properties: &mut Properties) -> anyhow::Result<()> {
+        let container = self.container.as_ref();
+        let is_single_node = defaults::complete(draft, container)?;
+        // A key that is respelled must not replace one from a higher layer.
+        let mut overrides = self.environment.clone();
+        overrides.retain(|key, _| draft.sources.get(key) != Some("--set"));
+        overrides.extend(self.command_line.clone());
+        properties.without_effect = unapplied::match_listener_keys(&mut draft.values, &overrides);
+        let mut users = Vec::new();
+        if let Some(container) = container
+            && let Some(bitnami) = &container.bitnami
+        {
+            bitnami.add_tls(draft, &container.files)?;
+            users = bitnami.add_users(draft, &container.files)?;
+        }
+        properties.auto_format = (is_single_node || container.is_some()).then(|| AutoFormat {
+            cluster_id: container.and_then(|container| container.cluster_id.clone()),
+            is_single_node,
+            initial_controllers: container.and_then(|container| container.initial_controllers.clone()),
+            no_initial_controllers: self.no_initial_controllers,
+            users,
+        });
+        Ok(())
+    }
+}
+
+/// Validates one key, and files it as applied, secret or ignored.
+fn add(properties: &mut Properties, key: String, mut value: String) -> Result<(), ConfigError> {
+    if is_known_but_absent(&key) {
+        properties.without_effect.push(key);
+        return Ok(());
+    }
+    match validate(ConfigScope::Node, &key, &value) {
+        Ok(()) => {}
+        Err(error @ ConfigError::UnknownKey { .. }) => {
+            let reason = unknown_keys::reason_to_ignore(&key).ok_or(error)?;
+            properties.ignored.push(Ignored::new(&key, reason));
+            return Ok(());
+        }
+        // What a provider supplies may be a secret.
+        Err(ConfigError::InvalidValue { key, why, .. }) if properties.provided.contains(&key) => {
+            let value = HIDDEN.to_owned();
+            return Err(ConfigError::InvalidValue { key, value, why });
+        }
+        Err(error) => return Err(error),
+    }
+    if config_kind(ConfigScope::Node, &key)? == ConfigType::Password && !value.is_empty() {
+        let secret = std::mem::replace(&mut value, HIDDEN.to_owned());
+        properties.secrets.insert(key.clone(), Secret::new(secret));
+    }
+    properties.values.insert(key, value);
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn layers() -> Layers {
-        Layers::default().with_values([("node.id", "1".to_owned()), ("num.partitions", "2".to_owned())])
+    fn layers() -> ConfigLayers {
+        ConfigLayers::default().with_values([("node.id", "1".to_owned()), ("num.partitions", "2".to_owned())])
     }
 
     #[test]
@@ -187,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_refused_with_the_nearest_known_one() {
+    fn an_unknown_key_is_rejected_with_the_nearest_known_one() {
         let error = layers()
             .with_settings(&["num.partition=4".to_owned()])
             .expect("well formed")
@@ -252,14 +354,14 @@ mod tests {
         );
         for key in ["config.providers", "config.providers.env.class", key] {
             assert!(
-                validate(Scope::Broker, key, "env").is_err(),
+                validate(ConfigScope::Broker, key, "env").is_err(),
                 "{key} cannot be set at runtime"
             );
         }
     }
 
     #[test]
-    fn a_malformed_setting_is_refused() {
+    fn a_malformed_setting_is_rejected() {
         assert!(layers().with_settings(&["num.partitions".to_owned()]).is_err());
     }
 }

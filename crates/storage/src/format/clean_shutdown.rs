@@ -15,8 +15,8 @@ use crate::format::properties;
 use crate::format::properties::store_checked;
 use crate::fs::durable_file::{read_if_present, remove_durably};
 
-const MARKER: &str = "clean-shutdown";
-const LAST_BOOT: &str = "last-boot";
+pub(super) const MARKER: &str = "clean-shutdown";
+pub(super) const LAST_BOOT: &str = "last-boot";
 const LAST_EPOCH: &str = "last-broker-epoch";
 
 /// The contents of the clean-shutdown marker.

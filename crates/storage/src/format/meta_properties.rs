@@ -42,6 +42,9 @@ pub enum MetaPropertiesError {
         #[source]
         source: io::Error,
     },
+    /// The directory is Kafka's.
+    #[error(transparent)]
+    Kafka(#[from] super::kafka_directory::KafkaDirectory),
     /// A version that this build does not know.
     #[error("{} has version {version:?}, this build knows version 1", path.display())]
     Version {
@@ -73,8 +76,8 @@ pub enum MetaPropertiesError {
     },
     /// The directory belongs to another cluster.
     #[error(
-        "log directory {} belongs to cluster {found}, but this node is of cluster {expected}: \
-         check log.dirs and the quorum's address", dir.display()
+        "log directory {} belongs to cluster {found}, but this node belongs to cluster {expected}: check log.dirs \
+         and the quorum's address", dir.display()
     )]
     OtherCluster {
         /// The directory.
@@ -102,8 +105,9 @@ pub fn format(
     Ok(properties)
 }
 
-/// Reads the identity of `dir`; `None` when it is not formatted.
+/// Reads the identity of `dir`; `None` when it is not formatted. A directory of Kafka's is an error.
 pub fn load(dir: &Path) -> Result<Option<MetaProperties>, MetaPropertiesError> {
+    super::kafka_directory::check(dir)?;
     let path = dir.join(FILE_NAME);
     match read_if_present(&path) {
         Ok(Some(bytes)) => parse(&path, &bytes).map(Some),
@@ -208,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_directory_is_refused_with_both_names() {
+    fn a_foreign_directory_is_rejected_with_both_names() {
         let dir = tempfile::tempdir().expect("temp dir");
         let dir = dir.path();
         let id = DirectoryId::random();
@@ -233,11 +237,13 @@ mod tests {
     }
 
     #[test]
-    fn kafka_s_own_file_is_read() {
+    fn kafka_s_own_file_is_read_only_where_ottla_has_run() {
         let dir = tempfile::tempdir().expect("temp dir");
         let text = "#\n#Sat Nov 21 09:00:00 UTC 2026\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\n\
                     directory.id=AAAAAAAAAAAAAAAAAAAAAQ\nnode.id=1\nversion=1\n";
         fs::write(dir.path().join(FILE_NAME), text).expect("write");
+        assert!(matches!(load(dir.path()), Err(MetaPropertiesError::Kafka(_))));
+        fs::write(dir.path().join("last-boot"), "").expect("write");
         let properties = load(dir.path()).expect("read").expect("formatted");
         assert_eq!(properties.node_id, BrokerId(1));
         assert_eq!(properties.cluster_id, Some(cluster("MkU3OEVBNTcwNTJENDM2Qg")));
@@ -253,7 +259,7 @@ mod tests {
             format!("version=1\n{id}"),
             format!("version=1\nnode.id=-1\n{id}"),
             format!("version=1\nnode.id=1\nnode.id=2\n{id}"),
-            format!("version=1\ncluster.id=a b\nnode.id=1\n{id}"),
+            format!("version=1\ncluster.id=a\tb\nnode.id=1\n{id}"),
             "version=1\nnode.id=1\ndirectory.id=AAAA".to_owned(),
             format!("version=1\nnode.id=1\nnonsense\n{id}"),
         ];

@@ -16,7 +16,7 @@ use rustix::fs::{Access, FlockOperation, access, flock};
 
 use super::{
     OpenError,
-    names::{self, Entry, Suffix},
+    names::{self, DirectorySuffix, LogDirEntry},
 };
 use crate::error::StorageError;
 use crate::format::checkpoint::{
@@ -35,7 +35,15 @@ use crate::health::{DirectoryChangeNotifier, DirectoryHealth};
 
 const LOCK_FILE: &str = ".lock";
 /// Entries that an empty directory may contain. File systems and interrupted formatting create them.
-const NOT_COUNTED: [&str; 3] = ["lost+found", LOCK_FILE, "meta.properties.tmp"];
+const NOT_COUNTED: [&str; 7] = [
+    "lost+found",
+    LOCK_FILE,
+    "meta.properties.tmp",
+    ".gitkeep",
+    ".gitignore",
+    ".keep",
+    ".DS_Store",
+];
 
 /// A log directory in use by this process.
 #[derive(Debug)]
@@ -151,7 +159,7 @@ impl CheckpointedOffsets {
 
 /// The state of a log directory at startup.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct DirectoryStartupState {
     /// It was empty and is formatted now.
     pub(super) new: bool,
     /// The clean-shutdown marker, if the last process wrote one.
@@ -164,12 +172,12 @@ pub(super) struct Found {
 
 /// The entries of a log directory that matter at start.
 #[derive(Debug, Default)]
-pub(super) struct Listing {
+pub(super) struct DirectoryListing {
     pub(super) partitions: Vec<PartitionName>,
-    pub(super) suffixed: Vec<(Suffix, PathBuf)>,
+    pub(super) suffixed: Vec<(DirectorySuffix, PathBuf)>,
 }
 
-impl Listing {
+impl DirectoryListing {
     /// Whether this broker deleted the partition (of this topic, if the id is known) after the last checkpoint. A stray
     /// is no evidence of deletion: the replica may have come back and disappeared since, and a stray without a topic id
     /// is itself a missing replica.
@@ -177,7 +185,7 @@ impl Listing {
         self.suffixed.iter().any(|(suffix, path)| {
             let entry = path.file_name().and_then(|entry| entry.to_str());
             let is_meant = |deleted| topic_id.is_none_or(|topic_id| topic_id == deleted);
-            *suffix == Suffix::Delete
+            *suffix == DirectorySuffix::Delete
                 && entry.is_some_and(|entry| names::is_suffixed_of(entry, name))
                 && partition_metadata::load(path).is_ok_and(|deleted| deleted.is_some_and(is_meant))
         })
@@ -191,8 +199,9 @@ impl DataDirectory {
         path: &Path,
         cluster_id: Option<&ClusterId>,
         node_id: BrokerId,
-        bell: &Arc<DirectoryChangeNotifier>,
+        notifier: &Arc<DirectoryChangeNotifier>,
     ) -> Result<Self, OpenError> {
+        crate::format::kafka_directory::check(path).map_err(meta_properties::MetaPropertiesError::from)?;
         if !path.is_dir() {
             fs::create_dir_all(path).map_err(StorageError::io("create", path))?;
             if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
@@ -203,7 +212,7 @@ impl DataDirectory {
         let identity = meta_properties::load(path)?;
         match &identity {
             Some(identity) => identity.verify(path, cluster_id, node_id)?,
-            None => refuse_unless_empty(path)?,
+            None => reject_unless_empty(path)?,
         }
         let new = identity.is_none();
         let identity = identity.unwrap_or_else(|| MetaProperties {
@@ -220,7 +229,7 @@ impl DataDirectory {
             has_syncfs: syncfs::is_dependable(&itself),
             device: itself.metadata().ok().map(|found| found.dev()),
             itself,
-            health: Arc::new(DirectoryHealth::new(path, Arc::clone(bell))),
+            health: Arc::new(DirectoryHealth::new(path, Arc::clone(notifier))),
             checkpoints: Mutex::default(),
             epoch: Mutex::default(),
         })
@@ -231,7 +240,7 @@ impl DataDirectory {
         &self,
         cluster_id: Option<&ClusterId>,
         boot_id: &str,
-    ) -> Result<Found, OpenError> {
+    ) -> Result<DirectoryStartupState, OpenError> {
         let path = &self.path;
         if self.new {
             let mut identity = self.identity.lock();
@@ -251,7 +260,7 @@ impl DataDirectory {
         if let Some(epoch) = epoch {
             self.note_epoch(epoch)?;
         }
-        let found = Found {
+        let found = DirectoryStartupState {
             new: self.new,
             clean,
             same_boot: self.new || last_boot.is_some_and(|last| same_boot(&last, boot_id)),
@@ -344,7 +353,7 @@ impl DataDirectory {
             .map_err(StorageError::io("stat", &self.path))?;
         let found = fs::metadata(&self.path).map_err(StorageError::io("stat", &self.path))?;
         if inode(opened) != inode(found) {
-            let error = io::Error::other("another directory has taken its place");
+            let error = io::Error::other("the path now refers to a different directory");
             return Err(StorageError::io("use", &self.path)(error));
         }
         access(&self.path, Access::WRITE_OK | Access::EXEC_OK)
@@ -368,17 +377,21 @@ impl DataDirectory {
     }
 
     /// Lists the directory's entries.
-    pub(super) fn list(&self) -> Result<Listing, StorageError> {
+    pub(super) fn list(&self) -> Result<DirectoryListing, StorageError> {
         let io = |source| StorageError::io("list", &self.path)(source);
-        let mut listing = Listing::default();
+        let mut listing = DirectoryListing::default();
         for entry in disk::list(&self.path)? {
             if !entry.file_type().map_err(io)?.is_dir() {
                 continue;
             }
-            match entry.file_name().to_str().map_or(Entry::Other, Entry::of) {
-                Entry::Partition(name) => listing.partitions.push(name),
-                Entry::Suffixed(suffix) => listing.suffixed.push((suffix, entry.path())),
-                Entry::Other => {}
+            match entry
+                .file_name()
+                .to_str()
+                .map_or(LogDirEntry::Other, LogDirEntry::of)
+            {
+                LogDirEntry::Partition(name) => listing.partitions.push(name),
+                LogDirEntry::Suffixed(suffix) => listing.suffixed.push((suffix, entry.path())),
+                LogDirEntry::Other => {}
             }
         }
         listing.partitions.sort_unstable();
@@ -482,10 +495,10 @@ impl DataDirectory {
             .filter(|_| checkpoints.given_up.is_empty());
         let written = written.as_deref();
         // Topic ids are written first, so that an offset is never attributed to another topic.
-        self.write_checkpoint(TOPIC_IDS, written, &next, |said| said.topic_id)?;
-        self.write_checkpoint(LOG_START_OFFSETS, written, &next, |said| said.log_start)?;
-        self.write_checkpoint(CLEANER_OFFSETS, written, &next, |said| said.first_dirty)?;
-        self.write_checkpoint(RECOVERY_POINTS, written, &next, |said| said.recovery_point)?;
+        self.write_checkpoint(TOPIC_IDS, written, &next, |output| output.topic_id)?;
+        self.write_checkpoint(LOG_START_OFFSETS, written, &next, |output| output.log_start)?;
+        self.write_checkpoint(CLEANER_OFFSETS, written, &next, |output| output.first_dirty)?;
+        self.write_checkpoint(RECOVERY_POINTS, written, &next, |output| output.recovery_point)?;
         checkpoints.written = Some(next);
         checkpoints.given_up.clear();
         Ok(())
@@ -502,7 +515,7 @@ impl DataDirectory {
         let lines = |entries: &'a [CheckpointEntry]| {
             entries
                 .iter()
-                .filter_map(move |(name, said)| Some((name, value(said)?)))
+                .filter_map(move |(name, output)| Some((name, value(output)?)))
         };
         if written.is_some_and(|written| lines(written).eq(lines(next))) {
             return Ok(());
@@ -543,7 +556,7 @@ fn acquire_lock(dir: &Path) -> Result<File, OpenError> {
     }
 }
 
-fn refuse_unless_empty(dir: &Path) -> Result<(), OpenError> {
+fn reject_unless_empty(dir: &Path) -> Result<(), OpenError> {
     for entry in disk::list(dir)? {
         let name = entry.file_name();
         if !NOT_COUNTED.iter().any(|&known| name == *known) {

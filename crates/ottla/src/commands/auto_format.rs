@@ -1,0 +1,177 @@
+//! Formats the empty volume of a node that runs in container mode or from a ZooKeeper-mode file.
+//!
+//! An empty volume may also be a lost one, so formatting grants nothing. The directory gets a new id, which has no vote in an
+//! existing quorum. If all controllers lost their volumes and found a new quorum, brokers that have data reject it, because
+//! its log has another lineage. Only the controller's directory is formatted here: a broker formats its own.
+
+use std::{fs, io, path::Path};
+
+use anyhow::{Context, bail, ensure};
+use controller::{first_credentials, initial_controllers};
+use protocol::{ClusterId, DirectoryId};
+use storage::format::{kafka_directory, meta_properties};
+
+use super::{first_users, format, initial_quorum::InitialQuorum};
+use crate::config::{AutoFormat, NodeConfig};
+
+/// The cluster id of controllers that are given none. They must agree on one before they can talk. The Apache image has the
+/// same default.
+const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+
+const METADATA_LOG: &str = "__cluster_metadata-0";
+
+/// Formats what is needed, and makes the node check the cluster id that it was given.
+pub(super) fn run(node: &mut NodeConfig, settings: &AutoFormat) -> anyhow::Result<()> {
+    let given = settings.cluster_id.as_deref().map(ClusterId::new).transpose()?;
+    if let Some(broker) = &mut node.broker {
+        broker.cluster_id.clone_from(&given);
+    }
+    let Some(controller) = &node.controller else {
+        return Ok(());
+    };
+    let dir = &controller.log_dir;
+    let dirs = format::directories(node);
+    let (mut cluster_id, mut is_formatted) = (given, false);
+    for other in &dirs {
+        let found = match meta_properties::load(other) {
+            // The broker takes a failed disk offline.
+            Err(meta_properties::MetaPropertiesError::Io { .. }) if other != dir => None,
+            found => found?,
+        };
+        if let Some(found) = found {
+            found.verify(other, cluster_id.as_ref(), node.node_id)?;
+            cluster_id = cluster_id.or(found.cluster_id);
+            is_formatted |= other == dir;
+        }
+    }
+    let is_only_voter = matches!(&node.voters[..], [voter] if voter.id == node.node_id);
+    if let Some(used) = dirs.iter().find(|dir| kafka_directory::broker_has_run(dir)) {
+        ensure!(
+            dir.join(METADATA_LOG).exists()
+                || (is_formatted && !is_only_voter)
+                || settings.no_initial_controllers,
+            "{} has a broker's data, but {} has no metadata log, so this node does not start a new cluster. Mount the \
+             controller's volume, or check process.roles and controller.quorum.voters. If the volume is lost, start with \
+             OTTLA_NO_INITIAL_CONTROLLERS=true, and use `ottla quorum replace` or `ottla quorum recover` (docs/operations.md)",
+            used.display(),
+            dir.display()
+        );
+    }
+    if is_formatted {
+        return Ok(());
+    }
+    ensure_empty(dir)?;
+    let quorum = match &settings.initial_controllers {
+        _ if settings.no_initial_controllers => InitialQuorum::Joins,
+        Some(list) => InitialQuorum::of_list(node, list).context("KAFKA_INITIAL_CONTROLLERS")?,
+        None => InitialQuorum::Configured,
+    };
+    let cluster_id = match cluster_id {
+        Some(id) => id,
+        None if settings.is_single_node => ClusterId::new(DirectoryId::random().to_string())?,
+        None => {
+            tracing::warn!(
+                "CLUSTER_ID is not set: using the default id {DEFAULT_CLUSTER_ID}, which other clusters share"
+            );
+            ClusterId::new(DEFAULT_CLUSTER_ID)?
+        }
+    };
+    let credentials = first_users::credentials_of(&settings.users)?;
+    fs::create_dir_all(dir).with_context(|| {
+        format!(
+            "cannot create {}; check log.dirs and the volume's owner",
+            dir.display()
+        )
+    })?;
+    format::prepare_controller(dir, &quorum, credentials.as_ref())?;
+    meta_properties::format(dir, Some(&cluster_id), node.node_id, DirectoryId::random())?;
+    tracing::info!(dir = %dir.display(), cluster = %cluster_id, "formatted an empty directory");
+    Ok(())
+}
+
+/// Allows only hidden files such as `.gitkeep`, and what a file system or an interrupted format leaves.
+fn ensure_empty(dir: &Path) -> anyhow::Result<()> {
+    const ALLOWED: [&str; 6] = [
+        ".",
+        "lost+found",
+        meta_properties::FILE_NAME,
+        first_credentials::FILE_NAME,
+        initial_controllers::FILE_NAME,
+        "joins-quorum",
+    ];
+    let unreadable = || format!("cannot read {}", dir.display());
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries.with_context(unreadable)?,
+    };
+    for entry in entries {
+        let name = entry.with_context(unreadable)?.file_name();
+        let name = name.to_string_lossy();
+        if !ALLOWED.iter().any(|allowed| name.starts_with(allowed)) {
+            bail!(
+                "{} has no meta.properties but contains {name:?}, so it is not formatted automatically. Check log.dirs and \
+                 the mounted volume",
+                dir.display()
+            );
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::ConfigLayers;
+
+    /// Formats a combined node with its partitions in `logs` and its metadata in `metadata`.
+    fn start(root: &Path, voters: &str, cluster_id: Option<&str>) -> anyhow::Result<()> {
+        let layers = ConfigLayers::default().with_values([
+            ("process.roles", "broker,controller".to_owned()),
+            ("node.id", "1".to_owned()),
+            ("controller.quorum.voters", voters.to_owned()),
+            ("listeners", "PLAINTEXT://a:1,CONTROLLER://a:2".to_owned()),
+            ("log.dirs", root.join("logs").display().to_string()),
+            ("metadata.log.dir", root.join("metadata").display().to_string()),
+        ]);
+        let settings = AutoFormat {
+            cluster_id: cluster_id.map(str::to_owned),
+            ..AutoFormat::default()
+        };
+        run(&mut NodeConfig::from_properties(layers.resolve()?)?, &settings)
+    }
+
+    fn write(root: &Path, file: &str) {
+        let path = root.join(file);
+        fs::create_dir_all(path.parent().expect("below the root")).expect("created");
+        fs::write(path, "").expect("written");
+    }
+
+    #[test]
+    fn a_volume_is_formatted_once_and_keeps_its_cluster() {
+        let root = tempfile::tempdir().expect("temp dir");
+        let identity = || meta_properties::load(&root.path().join("metadata")).expect("readable");
+        write(root.path(), "metadata/.gitkeep");
+        start(root.path(), "1@a:2", Some("east")).expect("empty");
+        let first = identity().expect("formatted");
+        start(root.path(), "1@a:2", None).expect("the stored id applies");
+        let error = start(root.path(), "1@a:2", Some("west")).expect_err("another cluster");
+        assert!(error.to_string().contains("east"), "{error}");
+        assert_eq!(identity(), Some(first));
+    }
+
+    #[test]
+    fn nothing_is_formatted_beside_existing_data() {
+        for (file, needle) in [
+            ("logs/last-boot", "no metadata log"),
+            ("metadata/orders-0/x.log", "orders-0"),
+        ] {
+            for voters in ["1@a:2", "1@a:2,2@b:2,3@c:2"] {
+                let root = tempfile::tempdir().expect("temp dir");
+                write(root.path(), file);
+                let error = start(root.path(), voters, None).expect_err(file);
+                assert!(error.to_string().contains(needle), "{error}");
+                assert!(!root.path().join("metadata/meta.properties").exists());
+            }
+        }
+    }
+}

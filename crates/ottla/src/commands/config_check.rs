@@ -1,0 +1,293 @@
+//! `ottla config check`: reports how a node would read its configuration, without starting or writing anything.
+
+use std::{path::PathBuf, process::ExitCode};
+
+use anyhow::Context;
+use cli::{error_message, printable::print_line};
+use metadata::configs::{DIFFERENT_DEFAULTS, DifferentDefault};
+use protocol::ClusterId;
+use serde::Serialize;
+use storage::format::meta_properties;
+use transport::{NodeSecurity, ServerTls};
+
+use super::format;
+use crate::config::{self, ConfigLayers, Ignored, NodeConfig, Properties};
+
+/// Work with a node's configuration file.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Config {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Report which keys are applied, ignored or rejected, and which defaults differ from Kafka's.
+    ///
+    /// It reads the environment as `ottla server` does, and starts and writes nothing. Exit code 1: something is rejected.
+    #[command(after_help = "Example:\n  ottla config check server.properties")]
+    Check(Check),
+}
+
+#[derive(Debug, clap::Args)]
+struct Check {
+    /// The node's properties file. Without it, only the environment is read.
+    file: Option<PathBuf>,
+    /// Override a key of the file.
+    #[arg(long = "set", visible_alias = "override", value_name = "KEY=VALUE")]
+    settings: Vec<String>,
+    /// The output format.
+    #[arg(long, value_enum, default_value_t = Output::Table)]
+    output: Output,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Output {
+    /// For people.
+    Table,
+    /// For scripts.
+    Json,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct Report {
+    applied: Vec<Applied>,
+    ignored: Vec<Ignored>,
+    /// The defaults that apply to this node and differ from Kafka's.
+    different_defaults: Vec<Difference>,
+    notices: Vec<String>,
+    rejected: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct Applied {
+    key: String,
+    /// Secrets, and values from config providers, are hidden.
+    value: String,
+    source: String,
+}
+
+#[derive(Debug, Serialize)]
+struct Difference {
+    key: &'static str,
+    kafka: &'static str,
+    ottla: &'static str,
+}
+
+impl Config {
+    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
+        let Action::Check(check) = self.action;
+        let report = Report::of(config::layers(check.file.as_deref(), &check.settings));
+        match check.output {
+            Output::Table => report.print(),
+            Output::Json => {
+                for line in serde_json::to_string_pretty(&report)?.lines() {
+                    print_line!("{line}");
+                }
+            }
+        }
+        Ok(if report.rejected.is_empty() {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        })
+    }
+}
+
+impl Report {
+    fn of(layers: anyhow::Result<ConfigLayers>) -> Self {
+        let (properties, mut errors) = match layers {
+            Ok(layers) => layers.evaluate(),
+            Err(error) => (Properties::default(), vec![error]),
+        };
+        let mut report = Self::of_keys(&properties);
+        // A rejected key is missing from the rest, which would cause misleading errors.
+        if errors.is_empty() {
+            match NodeConfig::from_properties(properties) {
+                Ok(node) => errors = report.check_node(&node),
+                Err(error) => errors.push(error),
+            }
+        }
+        report.rejected = errors.iter().map(error_message).collect();
+        report
+    }
+
+    fn of_keys(properties: &Properties) -> Self {
+        let applied = properties
+            .values
+            .iter()
+            .filter(|(key, _)| !properties.has_no_effect(key));
+        let applied = applied.map(|(key, value)| Applied {
+            key: key.clone(),
+            value: if properties.provided.contains(key) {
+                metadata::configs::HIDDEN
+            } else {
+                value
+            }
+            .to_owned(),
+            source: properties.sources.get(key).unwrap_or("derived").to_owned(),
+        });
+        let without_effect = properties.without_effect.iter();
+        let without_effect = without_effect.map(|key| Ignored::new(key, "it has no effect in Ottla"));
+        let variables = properties.strange_variables.iter();
+        let variables = variables.map(|name| Ignored::new(name, "it matches no configuration key"));
+        let differences = DIFFERENT_DEFAULTS
+            .iter()
+            .filter(|default| !properties.values.contains_key(default.key));
+        Self {
+            applied: applied.collect(),
+            ignored: without_effect
+                .chain(properties.ignored.clone())
+                .chain(variables)
+                .collect(),
+            different_defaults: differences
+                .map(|&DifferentDefault { key, kafka, ottla }| Difference { key, kafka, ottla })
+                .collect(),
+            notices: properties.notices.clone(),
+            rejected: Vec::new(),
+        }
+    }
+
+    /// Reads the node's directories and key stores. Returns what would stop it.
+    fn check_node(&mut self, node: &NodeConfig) -> Vec<anyhow::Error> {
+        let mut errors = Vec::new();
+        let auto_format = node.properties.auto_format.as_ref();
+        let cluster_id = auto_format.and_then(|settings| settings.cluster_id.as_deref());
+        let cluster_id =
+            cluster_id.and_then(|id| ClusterId::new(id).map_err(|error| errors.push(error.into())).ok());
+        for dir in format::directories(node) {
+            let is_controllers = node
+                .controller
+                .as_ref()
+                .is_some_and(|controller| controller.log_dir == dir);
+            match meta_properties::load(&dir) {
+                Ok(Some(found)) => errors.extend(
+                    found
+                        .verify(&dir, cluster_id.as_ref(), node.node_id)
+                        .err()
+                        .map(Into::into),
+                ),
+                Ok(None) if is_controllers && auto_format.is_none() => self.notices.push(format!(
+                    "{} is not formatted: run `ottla format` before the first start",
+                    dir.display()
+                )),
+                Ok(None) => {}
+                Err(error) => errors.push(error.into()),
+            }
+        }
+        errors.extend(NodeSecurity::load(&node.node_security).err().map(Into::into));
+        for listener in node.broker.iter().flat_map(|broker| &broker.listeners) {
+            let loaded = listener.tls.clone().map(ServerTls::new).transpose();
+            errors.extend(
+                loaded
+                    .with_context(|| format!("listener {}", listener.name))
+                    .err(),
+            );
+        }
+        errors
+    }
+
+    fn print(&self) {
+        let applied = self.applied.iter();
+        section(
+            "Applied",
+            applied.map(|one| format!("{}={}  ({})", one.key, one.value, one.source)),
+        );
+        section(
+            "Ignored",
+            self.ignored
+                .iter()
+                .map(|one| format!("{}: {}", one.name, one.reason)),
+        );
+        let defaults = self.different_defaults.iter();
+        section(
+            "Defaults that differ from Kafka's",
+            defaults.map(|one| format!("{}: {} (Kafka: {})", one.key, one.ottla, one.kafka)),
+        );
+        section("Notices", self.notices.iter().cloned());
+        section("Rejected", self.rejected.iter().cloned());
+        print_line!(
+            "{} applied, {} ignored, {} rejected",
+            self.applied.len(),
+            self.ignored.len(),
+            self.rejected.len()
+        );
+    }
+}
+
+fn section(title: &str, lines: impl ExactSizeIterator<Item = String>) {
+    if lines.len() > 0 {
+        print_line!("{title}:");
+        for line in lines {
+            print_line!("  {line}");
+        }
+        print_line!("");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(dir: &std::path::Path, more: &[&str]) -> Report {
+        let log_dirs = format!("log.dirs={}", dir.display());
+        let sound = [
+            "process.roles=broker",
+            "node.id=1",
+            "controller.quorum.voters=2@a:1",
+            &log_dirs,
+        ];
+        let settings: Vec<String> = sound
+            .iter()
+            .chain(more)
+            .map(|&setting| setting.to_owned())
+            .collect();
+        Report::of(ConfigLayers::default().with_settings(&settings))
+    }
+
+    #[test]
+    fn every_key_is_applied_ignored_or_rejected() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let report = report(
+            dir.path(),
+            &[
+                "min.insync.replicas=1",
+                "ssl.key.password=MARKER",
+                "num.network.threads=3",
+                "confluent.balancer.enable=true",
+                "listener.name.absent.ssl.client.auth=none",
+                "num.partition=1",
+                "log.retention.hours=long",
+            ],
+        );
+        let applied: Vec<_> = report.applied.iter().map(|one| one.key.as_str()).collect();
+        assert_eq!(
+            applied,
+            [
+                "controller.quorum.voters",
+                "log.dirs",
+                "min.insync.replicas",
+                "node.id",
+                "process.roles",
+                "ssl.key.password"
+            ]
+        );
+        assert_eq!(
+            (report.ignored.len(), report.rejected.len()),
+            (3, 2),
+            "{report:?}"
+        );
+        let differs = |key| report.different_defaults.iter().any(|one| one.key == key);
+        assert!(differs("log.flush.interval.messages") && !differs("min.insync.replicas"));
+        assert!(!format!("{report:?}").contains("MARKER"));
+    }
+
+    #[test]
+    fn conflicting_keys_and_kafka_s_directory_are_rejected() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        assert_eq!(report(dir.path(), &[]).rejected, [""; 0]);
+        assert!(report(dir.path(), &["advertised.listeners=OTHER://a:1"]).rejected[0].contains("OTHER"));
+        std::fs::write(dir.path().join("meta.properties"), "version=0\nbroker.id=1\n").expect("written");
+        assert!(report(dir.path(), &[]).rejected[0].contains("Apache Kafka"));
+    }
+}

@@ -1,0 +1,87 @@
+//! A node's keys after the layers are merged and before they are validated.
+
+use std::collections::BTreeMap;
+
+use metadata::configs::list_items;
+
+use super::properties::Sources;
+
+/// Keys that can still be translated and completed with defaults.
+#[derive(Default)]
+pub(super) struct Draft {
+    pub(super) values: BTreeMap<String, String>,
+    pub(super) sources: Sources,
+    /// What the operator should know about how the keys were interpreted.
+    pub(super) notices: Vec<String>,
+}
+
+impl Draft {
+    /// The value, unless it is missing or empty.
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        self.values
+            .get(key)
+            .map(String::as_str)
+            .filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn has(&self, key: &str) -> bool {
+        self.get(key).is_some()
+    }
+
+    pub(super) fn set(&mut self, key: &str, value: &str, source: &str) {
+        self.values.insert(key.to_owned(), value.to_owned());
+        self.sources.insert(key, source);
+    }
+
+    /// Sets a key that is not present.
+    pub(super) fn set_default(&mut self, key: &str, value: &str, source: &str) {
+        if !self.values.contains_key(key) {
+            self.set(key, value, source);
+        }
+    }
+
+    pub(super) fn list(&self, key: &str) -> Vec<&str> {
+        list_items(self.get(key).unwrap_or_default())
+    }
+
+    /// The upper-case names in `listeners`.
+    pub(super) fn listener_names(&self) -> Vec<String> {
+        let names = self
+            .list("listeners")
+            .into_iter()
+            .filter_map(|entry| entry.split(':').next());
+        names.map(str::to_ascii_uppercase).collect()
+    }
+
+    pub(super) fn controller_listener_names(&self) -> Vec<String> {
+        let names = list_items(self.get("controller.listener.names").unwrap_or("CONTROLLER"));
+        names.into_iter().map(str::to_ascii_uppercase).collect()
+    }
+
+    /// The name of the listener on which brokers reach each other.
+    pub(super) fn inter_broker_listener(&self) -> String {
+        let named = self.get("inter.broker.listener.name");
+        let named = named.or(self.get("security.inter.broker.protocol"));
+        named.unwrap_or("INTERNAL").to_ascii_uppercase()
+    }
+
+    /// The listeners that this node serves or connects to, whose upper-case protocol name matches.
+    pub(super) fn listeners_with(&self, matches: impl Fn(&str) -> bool) -> Vec<String> {
+        let map = self.list("listener.security.protocol.map");
+        let map: BTreeMap<String, String> = map
+            .into_iter()
+            .filter_map(|entry| entry.split_once(':'))
+            .map(|(name, protocol)| {
+                (
+                    name.trim().to_ascii_uppercase(),
+                    protocol.trim().to_ascii_uppercase(),
+                )
+            })
+            .collect();
+        let mut names = [self.listener_names(), self.controller_listener_names()].concat();
+        names.sort();
+        names.dedup();
+        names.retain(|name| matches(map.get(name).unwrap_or(name)));
+        names
+    }
+}

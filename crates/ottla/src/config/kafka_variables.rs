@@ -1,0 +1,250 @@
+//! The environment variables of the apache/kafka, confluentinc/cp-kafka and bitnami/kafka images.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, bail};
+use cli::providers;
+use metadata::configs::{ConfigScope, config_kind, is_known_but_absent};
+
+use super::{
+    bitnami::{self, Bitnami},
+    container_files::ContainerFiles,
+    properties::Ignored,
+    unknown_keys,
+};
+
+/// The variables that name the cluster, in order of precedence.
+const CLUSTER_ID_VARIABLES: [&str; 3] = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"];
+const INITIAL_CONTROLLERS_VARIABLE: &str = "KAFKA_INITIAL_CONTROLLERS";
+
+/// Where the Apache and Confluent images look for the files that [`SECRET_FILES`] name.
+const SECRETS_DIR: &str = "/etc/kafka/secrets";
+
+/// Variables that name a file in [`SECRETS_DIR`]. A store's key gets the path, and a password's key gets the content.
+const SECRET_FILES: [(&str, &str); 5] = [
+    ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
+    ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
+    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
+    ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
+    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
+];
+
+/// Keys for which an empty value differs from none. For all others, an empty variable counts as unset.
+const MAY_BE_EMPTY: [&str; 2] = ["ssl.endpoint.identification.algorithm", "log.cleanup.policy"];
+
+/// The environment, by variable name.
+pub(super) type Variables = BTreeMap<String, String>;
+
+/// What a container's variables say.
+#[derive(Clone, Debug, Default)]
+pub(super) struct KafkaVariables {
+    /// Each key's value, and the variable that set it.
+    pub(super) keys: BTreeMap<String, (String, String)>,
+    pub(super) ignored: Vec<Ignored>,
+    pub(super) cluster_id: Option<String>,
+    /// The voters of a new quorum, as for `ottla format --initial-controllers`.
+    pub(super) initial_controllers: Option<String>,
+    /// Present if the set-up was written for Bitnami's image.
+    pub(super) bitnami: Option<Bitnami>,
+    pub(super) files: ContainerFiles,
+}
+
+impl KafkaVariables {
+    pub(super) fn read(variables: &Variables, files: ContainerFiles) -> anyhow::Result<Self> {
+        let get = |name: &str| Some(variables.get(name)?.trim().to_owned()).filter(|value| !value.is_empty());
+        let mut read = Self {
+            cluster_id: CLUSTER_ID_VARIABLES.into_iter().find_map(get),
+            initial_controllers: get(INITIAL_CONTROLLERS_VARIABLE),
+            bitnami: Bitnami::detect(variables, &files)?,
+            files,
+            ..Self::default()
+        };
+        // If a key has both forms, the plain one wins, as in all three images.
+        for (variable, value) in variables {
+            if let Some(name) = variable.strip_prefix("KAFKA_CFG_") {
+                read.add(variable, name, value)?;
+            }
+        }
+        for (variable, value) in variables {
+            if let Some(name) = variable.strip_prefix("KAFKA_")
+                && !name.starts_with("CFG_")
+                && !read.is_for_the_image(variable, value)
+            {
+                read.add(variable, bitnami::current_name(name), value)?;
+            }
+        }
+        for (variable, key) in SECRET_FILES {
+            let Some(name) = get(variable) else { continue };
+            let path = format!("{SECRETS_DIR}/{name}");
+            let value = if key.ends_with(".location") {
+                path
+            } else if read.files.exists(&path) {
+                read.files.read(&path).context(variable)?
+            } else {
+                // The images read these files only if a listener needs them. A store that does then fails to open.
+                read.ignored.push(Ignored::new(
+                    variable,
+                    format!("it names no file in {SECRETS_DIR}"),
+                ));
+                continue;
+            };
+            let is_overridden =
+                key.ends_with(".location") && !read.files.exists(&value) && read.keys.contains_key(key);
+            if !is_overridden {
+                read.keys.insert(key.to_owned(), (value, variable.to_owned()));
+            }
+        }
+        Ok(read)
+    }
+
+    /// Whether a variable configures the image or the JVM, or was injected by Kubernetes or a Docker link.
+    fn is_for_the_image(&self, variable: &str, value: &str) -> bool {
+        const PREFIXES: [&str; 7] = ["JMX", "JVM_", "HEAP_", "GC_", "LOG4J", "TOOLS_", "ENV_"];
+        const NAMES: [&str; 5] = ["VERSION", "HOME", "DEBUG", "DATA_DIRS", "NAME"];
+        let name = &variable["KAFKA_".len()..];
+        let is_injected = ["tcp://", "udp://", "sctp://"]
+            .iter()
+            .any(|scheme| value.starts_with(scheme))
+            || variable.ends_with("_SERVICE_HOST")
+            || variable.contains("_SERVICE_PORT")
+            || (variable.split("_PORT_").skip(1))
+                .any(|rest| rest.starts_with(|first: char| first.is_ascii_digit()));
+        is_injected
+            || variable.ends_with("_OPTS")
+            || PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+            || NAMES.contains(&name)
+            || CLUSTER_ID_VARIABLES.contains(&variable)
+            || variable == INITIAL_CONTROLLERS_VARIABLE
+            || SECRET_FILES.iter().any(|(known, _)| *known == variable)
+            || (self.bitnami.is_some() && bitnami::is_own_variable(variable))
+    }
+
+    /// Takes one variable. Kafka ignores unknown variables and real set-ups have many, so an unknown one is a warning,
+    /// unless it is a misspelling of a critical key.
+    fn add(&mut self, variable: &str, name: &str, value: &str) -> anyhow::Result<()> {
+        let key = key_of(name);
+        if value.trim().is_empty() && !MAY_BE_EMPTY.iter().any(|known| key.ends_with(known)) {
+            return Ok(());
+        }
+        let is_known = config_kind(ConfigScope::Node, &key).is_ok()
+            || is_known_but_absent(&key)
+            || key.starts_with("listener.name.")
+            || key.starts_with(providers::PREFIX)
+            || unknown_keys::reason_to_ignore(&key).is_some();
+        if is_known {
+            self.keys.insert(key, (unescape(value), variable.to_owned()));
+            return Ok(());
+        }
+        let reason = match unknown_keys::misspelling_of(&key) {
+            Some(known) if unknown_keys::is_critical(known) => {
+                bail!("the variable {variable} sets the unknown key {key:?}; did you mean {known}?")
+            }
+            Some(known) => format!("it matches no configuration key; did you mean {known}?"),
+            None => "it matches no configuration key".to_owned(),
+        };
+        self.ignored.push(Ignored::new(variable, reason));
+        Ok(())
+    }
+}
+
+/// The key for a variable's name without its prefix: `_` is `.`, `__` is `_`, and `___` is `-`.
+fn key_of(name: &str) -> String {
+    let dotted = name.to_ascii_lowercase().replace('_', ".");
+    dotted.replace("...", "-").replace("..", "_")
+}
+
+/// Applies the escapes of a properties file. The images copy values into such a file, so set-ups continue JAAS entries
+/// with `\` and write PEM text with `\n`.
+fn unescape(value: &str) -> String {
+    let mut text = String::with_capacity(value.len());
+    let mut rest = value;
+    while let Some((before, after)) = rest.split_once('\\') {
+        text.push_str(before);
+        let mut chars = after.chars();
+        let escaped = chars.next();
+        rest = chars.as_str();
+        let code = rest.get(..4).and_then(|hex| u32::from_str_radix(hex, 16).ok());
+        match (escaped, code.and_then(char::from_u32)) {
+            (None | Some('\n' | '\r'), _) => rest = rest.trim_start(),
+            (Some('n'), _) => text.push('\n'),
+            (Some('r'), _) => text.push('\r'),
+            (Some('t'), _) => text.push('\t'),
+            (Some('f'), _) => text.push('\x0c'),
+            (Some('u'), Some(character)) => {
+                text.push(character);
+                rest = &rest[4..];
+            }
+            (Some(other), _) => text.push(other),
+        }
+    }
+    text + rest
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn read(pairs: &[(&str, &str)]) -> anyhow::Result<KafkaVariables> {
+        let variables = pairs
+            .iter()
+            .map(|&(name, value)| (name.to_owned(), value.to_owned()));
+        KafkaVariables::read(&variables.collect(), ContainerFiles::default())
+    }
+
+    #[test]
+    fn names_and_values_are_unescaped() {
+        assert_eq!(
+            key_of("LISTENER_NAME_SASL__SSL_SCRAM___SHA___256_SASL_JAAS_CONFIG"),
+            "listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config"
+        );
+        assert_eq!(
+            unescape("Module required \\\n   user=\"a\";"),
+            "Module required user=\"a\";"
+        );
+        assert_eq!(unescape(r"a\nb\\c\u00e9\ d\"), "a\nb\\c\u{e9} d");
+    }
+
+    #[test]
+    fn variables_of_the_jvm_and_of_kubernetes_are_skipped_silently() {
+        let read = read(&[
+            ("KAFKA_HEAP_OPTS", "-Xmx1g"),
+            ("KAFKA_OPTS", "-Da=b"),
+            ("KAFKA_JMX_PORT", "9101"),
+            ("KAFKA_LOG4J_LOGGERS", "kafka=WARN"),
+            ("KAFKA_TOOLS_LOG4J_LOGLEVEL", "ERROR"),
+            ("KAFKA_PORT", "tcp://10.0.0.1:9092"),
+            ("KAFKA_PORT_9092_TCP_ADDR", "10.0.0.1"),
+            ("KAFKA_UI_SERVICE_HOST", "10.0.0.2"),
+            ("KAFKA_SERVICE_PORT_CLIENT", "9092"),
+            ("KAFKA_ADVERTISED_LISTENERS", ""),
+        ])
+        .expect("valid");
+        assert!(read.keys.is_empty() && read.ignored.is_empty(), "{read:?}");
+    }
+
+    #[test]
+    fn a_misspelt_variable_is_an_error_only_for_a_critical_key() {
+        let warned = read(&[("KAFKA_NUM_PARTITION", "3")]).expect("harmless");
+        assert!(warned.ignored[0].reason.contains("num.partitions"));
+        for variable in [
+            "KAFKA_SSL_CLIENT_AUHT",
+            "KAFKA_CFG_AUTHORISER_CLASS_NAME",
+            "KAFKA_LOG_DIRZ",
+        ] {
+            let error = read(&[(variable, "x")]).expect_err(variable).to_string();
+            assert!(error.contains(variable), "{error}");
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn doubling_backslashes_protects_any_value(value in "[\\\\un0-9aé\n ]{0,12}") {
+            prop_assert!(unescape(&value).len() <= value.len());
+            prop_assert_eq!(unescape(&value.replace('\\', "\\\\")), value);
+        }
+    }
+}

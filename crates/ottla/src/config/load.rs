@@ -1,0 +1,73 @@
+//! Collects a node's layers from its arguments and its environment, and decides whether it runs in container mode.
+//!
+//! In container mode a node reads the variables of Kafka's images, takes their defaults, and formats an empty volume. A node
+//! that is configured in Ottla's own terms does none of this, so a stray `KAFKA_` variable cannot change it, and an unmounted
+//! disk still stops it.
+
+use std::path::Path;
+
+use anyhow::bail;
+
+use super::{
+    ConfigLayers, Properties,
+    container_files::ContainerFiles,
+    kafka_variables::{KafkaVariables, Variables},
+};
+
+/// The variable that turns container mode on or off.
+const SWITCH: &str = "OTTLA_KAFKA_ENV";
+
+/// Reads and validates the configuration of the node that this process would run. It changes nothing on disk.
+pub(crate) fn load(file: Option<&Path>, settings: &[String]) -> anyhow::Result<Properties> {
+    layers(file, settings)?.resolve()
+}
+
+/// The layers of the node that this process would run.
+pub(crate) fn layers(file: Option<&Path>, settings: &[String]) -> anyhow::Result<ConfigLayers> {
+    // Variables that are not UTF-8 belong to other programs.
+    let variables = std::env::vars_os();
+    let variables =
+        variables.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    layers_in(file, settings, &variables.collect(), ContainerFiles::of_process())
+}
+
+fn layers_in(
+    file: Option<&Path>,
+    settings: &[String],
+    variables: &Variables,
+    files: ContainerFiles,
+) -> anyhow::Result<ConfigLayers> {
+    let variables = &super::bitnami::without_generated_jaas_file(variables, &files);
+    let switch = flag(variables, SWITCH)?;
+    let mounted = files.mounted_properties().filter(|_| switch == Some(true));
+    let mut layers = ConfigLayers::default();
+    if let Some(file) = file.or(mounted.as_deref()) {
+        layers = layers.with_file(file)?;
+    }
+    let layers = layers
+        .with_environment(variables.clone().into_iter())
+        .with_jvm_options(cli::jaas_file::jvm_options(|name| variables.get(name).cloned()))
+        .with_settings(settings)?;
+    let is_complete = layers.has("process.roles") || layers.has("zookeeper.connect");
+    if !switch.unwrap_or(!is_complete) {
+        return Ok(layers);
+    }
+    let joins = flag(variables, "OTTLA_NO_INITIAL_CONTROLLERS")?.unwrap_or(false);
+    Ok(layers.with_container(KafkaVariables::read(variables, files)?, joins))
+}
+
+fn flag(variables: &Variables, name: &str) -> anyhow::Result<Option<bool>> {
+    match variables
+        .get(name)
+        .map(|value| value.trim().to_ascii_lowercase())
+        .as_deref()
+    {
+        None | Some("") => Ok(None),
+        Some("true") => Ok(Some(true)),
+        Some("false") => Ok(Some(false)),
+        Some(other) => bail!("{name}={other}: expected true or false"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

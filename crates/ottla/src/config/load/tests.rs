@@ -1,0 +1,290 @@
+//! Whole set-ups, from files and variables to a node's configuration.
+
+use std::fs;
+
+use security::jaas::LoginModule;
+
+use super::*;
+use crate::config::NodeConfig;
+
+const COMBINED: &str = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\n\
+    listeners=PLAINTEXT://:9092,CONTROLLER://:9093\nlog.dirs=/data\n";
+
+/// A container's file system.
+struct SetUp(tempfile::TempDir);
+
+impl SetUp {
+    fn with_files(files: &[(&str, &str)]) -> Self {
+        let root = tempfile::tempdir().expect("temp dir");
+        for (path, text) in files {
+            let path = root.path().join(path);
+            fs::create_dir_all(path.parent().expect("below the root")).expect("created");
+            fs::write(path, text).expect("written");
+        }
+        Self(root)
+    }
+
+    /// Loads `node.properties`, if there is one, with variables that are given as `NAME=value` words.
+    fn load(&self, variables: &str) -> anyhow::Result<Properties> {
+        let variables = variables
+            .split_whitespace()
+            .filter_map(|word| word.split_once('='));
+        let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let file = Some(self.0.path().join("node.properties")).filter(|file| file.exists());
+        let files = ContainerFiles::below(self.0.path(), &[]);
+        layers_in(file.as_deref(), &[], &variables.collect(), files)?.resolve()
+    }
+}
+
+fn from_variables(variables: &str) -> anyhow::Result<Properties> {
+    SetUp::with_files(&[]).load(variables)
+}
+
+fn from_file(text: &str, variables: &str) -> anyhow::Result<Properties> {
+    SetUp::with_files(&[("node.properties", text)]).load(variables)
+}
+
+#[test]
+fn a_complete_file_ignores_kafka_variables_and_is_not_formatted() {
+    let stray = "KAFKA_NODE_ID=7 KAFKA_SSL_CLIENT_AUHT=x CLUSTER_ID=other";
+    let properties = from_file(COMBINED, stray).expect("valid");
+    assert_eq!(properties.values["node.id"], "1");
+    assert_eq!(properties.auto_format, None);
+    let off = from_variables("OTTLA_KAFKA_ENV=false KAFKA_NODE_ID=7").expect("valid");
+    assert!(off.values.is_empty() && off.auto_format.is_none());
+    from_variables("OTTLA_KAFKA_ENV=maybe").expect_err("not a flag");
+}
+
+#[test]
+fn ottla_variables_beat_kafka_variables_which_beat_the_mounted_file() {
+    let set_up = SetUp::with_files(&[("mnt/shared/config/server.properties", COMBINED)]);
+    let properties = set_up
+        .load(
+            "OTTLA_KAFKA_ENV=true KAFKA_LOG_DIRS=/volume KAFKA_CFG_BROKER_RACK=a KAFKA_NUM_PARTITIONS=2 \
+             OTTLA_NUM_PARTITIONS=3 KAFKA_KRAFT_CLUSTER_ID=east",
+        )
+        .expect("valid");
+    let value = |key: &str| properties.values[key].as_str();
+    assert_eq!(
+        ["node.id", "log.dirs", "broker.rack", "num.partitions"].map(value),
+        ["1", "/volume", "a", "3"]
+    );
+    assert_eq!(properties.sources.get("log.dirs"), Some("KAFKA_LOG_DIRS"));
+    assert_eq!(
+        properties
+            .auto_format
+            .expect("container mode")
+            .cluster_id
+            .as_deref(),
+        Some("east")
+    );
+    assert!(properties.strange_variables.is_empty());
+}
+
+#[test]
+fn no_variables_make_one_node() {
+    let node = NodeConfig::from_properties(from_variables("").expect("valid")).expect("complete");
+    let (broker, controller) = (node.broker.expect("broker"), node.controller.expect("controller"));
+    assert_eq!(
+        (broker.advertised[0].host.as_str(), broker.advertised[0].port),
+        ("localhost", 9092)
+    );
+    assert_eq!(controller.listen.to_string(), "127.0.0.1:19192");
+    assert_eq!(controller.log_dir, Path::new("/var/lib/kafka/data"));
+    assert_eq!(node.voters.len(), 1);
+}
+
+#[test]
+fn a_node_of_a_larger_cluster_never_becomes_a_cluster_of_its_own() {
+    for (variables, needle) in [
+        (
+            "KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:1,2@b:1 KAFKA_NODE_ID=1",
+            "process.roles",
+        ),
+        (
+            "KAFKA_PROCESS_ROLES=broker,controller KAFKA_NODE_ID=1",
+            "controller.quorum.voters",
+        ),
+        (
+            "KAFKA_ZOOKEEPER_CONNECT=zk:2181 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3",
+            "several brokers",
+        ),
+    ] {
+        let error = from_variables(variables)
+            .and_then(NodeConfig::from_properties)
+            .expect_err(variables);
+        assert!(error.to_string().contains(needle), "{error}");
+    }
+}
+
+#[test]
+fn a_zookeeper_mode_file_runs_as_one_node_with_a_notice() {
+    let file =
+        "broker.id=0\nzookeeper.connect=zk:2181\nlog.dirs=/data\nport=9094\nadvertised.host.name=kafka\n";
+    let properties = from_file(file, "KAFKA_BROKER_ID=5").expect("valid");
+    assert!(properties.notices[0].contains("ZooKeeper"));
+    assert_eq!(properties.without_effect, ["zookeeper.connect"]);
+    assert!(properties.auto_format.is_some());
+    assert_eq!(
+        properties.values["advertised.listeners"],
+        "PLAINTEXT://kafka:9094"
+    );
+    let node = NodeConfig::from_properties(properties).expect("complete");
+    assert_eq!((node.node_id.get(), node.voters[0].address.port), (0, 19194));
+
+    let taken = "zookeeper.connect=zk:2181\nlog.dirs=/data\nlisteners=A://:60000,CONTROLLER://:49900\n";
+    let listeners = &from_file(taken, "").expect("valid").values["listeners"];
+    assert!(
+        listeners.ends_with(",OTTLA_CONTROLLER://127.0.0.1:49901"),
+        "{listeners}"
+    );
+}
+
+#[test]
+fn files_are_read_as_kafka_reads_them() {
+    let file = format!(
+        "\u{feff}# comment\n{COMBINED}broker.rack=north \t\nconfluent.tier.enable=false\nbroker.id=2\n"
+    );
+    let properties = from_file(&file, "").expect("valid");
+    assert_eq!(properties.values["broker.rack"], "north");
+    assert_eq!(properties.ignored[0].name, "confluent.tier.enable");
+    assert_eq!(properties.without_effect, ["broker.id"]);
+    let renamed = from_file(&COMBINED.replace("node.id", "broker.id"), "").expect("valid");
+    assert_eq!(renamed.values["node.id"], "1");
+    assert!(renamed.without_effect.is_empty());
+}
+
+#[test]
+fn confluent_s_secret_files_become_keys() {
+    let set_up = SetUp::with_files(&[("etc/kafka/secrets/creds", "s3cret\n")]);
+    let properties = set_up
+        .load(
+            "KAFKA_ADVERTISED_LISTENERS=SSL://kafka:9093 KAFKA_SSL_KEYSTORE_FILENAME=k.jks \
+             KAFKA_SSL_KEYSTORE_CREDENTIALS=creds KAFKA_SSL_KEY_CREDENTIALS=absent",
+        )
+        .expect("valid");
+    assert!(properties.values["listeners"].starts_with("SSL://0.0.0.0:9093,"));
+    assert_eq!(
+        properties.values["ssl.keystore.location"],
+        "/etc/kafka/secrets/k.jks"
+    );
+    assert_eq!(properties.secrets["ssl.keystore.password"].expose(), "s3cret");
+    assert_eq!(properties.ignored[0].name, "KAFKA_SSL_KEY_CREDENTIALS");
+    assert!(!format!("{properties:?}").contains("s3cret"));
+}
+
+const BITNAMI: &str = "KAFKA_CFG_NODE_ID=0 KAFKA_CFG_PROCESS_ROLES=controller,broker \
+    KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@kafka:9093 KAFKA_CFG_LISTENERS=CLIENT://:9092,CONTROLLER://:9093,INTERNAL://:9094";
+
+#[test]
+fn bitnami_s_users_become_jaas_entries_and_scram_users() {
+    let set_up = SetUp::with_files(&[("run/secrets/passwords", "a\"1,b2\n")]);
+    let variables = format!(
+        "{BITNAMI} KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CLIENT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT,INTERNAL:SASL_PLAINTEXT \
+         KAFKA_CLIENT_USERS=alice,bob KAFKA_CLIENT_PASSWORDS_FILE=/run/secrets/passwords KAFKA_CONTROLLER_PASSWORD=c3 \
+         KAFKA_INTER_BROKER_USER=peer KAFKA_INTER_BROKER_PASSWORD=p4 KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-512"
+    );
+    let properties = set_up.load(&variables).expect("valid");
+    let module = |listener: &str| {
+        let entry = &properties.secrets[&format!("listener.name.{listener}.plain.sasl.jaas.config")];
+        LoginModule::parse(entry.expose()).expect("well formed")
+    };
+    let users = |listener| module(listener).users().into_keys().collect::<Vec<_>>();
+    assert_eq!(users("client"), ["alice", "bob"]);
+    assert_eq!(users("internal"), ["alice", "bob", "peer"]);
+    assert_eq!(users("controller"), ["controller_user"]);
+    assert_eq!(module("client").users()["alice"].expose(), "a\"1");
+    assert_eq!(
+        module("controller").option("password").expect("set").expose(),
+        "c3"
+    );
+    assert_eq!(properties.values["log.dirs"], "/bitnami/kafka/data");
+    assert!(
+        properties.notices.is_empty() && properties.ignored.is_empty(),
+        "{properties:?}"
+    );
+    let scram = properties.auto_format.expect("container mode").users;
+    let scram: Vec<_> = scram
+        .iter()
+        .map(|user| format!("{} {}", &user.mechanism[10..], user.name))
+        .collect();
+    assert_eq!(
+        scram,
+        ["256 alice", "256 bob", "512 alice", "512 bob", "512 peer"]
+    );
+    let error = set_up
+        .load(&variables.replace("alice,bob", "alice"))
+        .expect_err("two passwords");
+    assert!(error.to_string().contains("KAFKA_CLIENT_PASSWORDS"), "{error}");
+}
+
+#[test]
+fn bitnami_s_default_user_exists_only_in_its_own_set_ups_and_is_reported() {
+    let map = "LISTENER_SECURITY_PROTOCOL_MAP=CLIENT:SASL_PLAINTEXT";
+    let bitnami = from_variables(&format!("{BITNAMI} KAFKA_CFG_{map}")).expect("valid");
+    assert!(bitnami.notices[0].contains("default password"));
+    let copied = "KAFKA_CFG_NUM_PARTITIONS=2 ALLOW_PLAINTEXT_LISTENER=yes";
+    let confluent =
+        from_variables(&format!("{} KAFKA_{map} {copied}", BITNAMI.replace("_CFG", ""))).expect("valid");
+    assert!(confluent.secrets.is_empty());
+    assert_eq!(confluent.values["log.dirs"], "/var/lib/kafka/data");
+    let own_users =
+        "KAFKA_CFG_SASL_ENABLED_MECHANISMS=PLAIN KAFKA_CFG_LISTENER_NAME_CLIENT_PLAIN_SASL_JAAS_CONFIG=own";
+    let own_users = from_variables(&format!("{BITNAMI} KAFKA_CFG_{map} {own_users}")).expect("valid");
+    assert_eq!(
+        own_users
+            .secrets
+            .values()
+            .map(|entry| entry.expose())
+            .collect::<Vec<_>>(),
+        ["own"]
+    );
+}
+
+#[test]
+fn bitnami_s_generated_jaas_file_may_be_absent_only_if_users_are_named() {
+    let variables = format!(
+        "{BITNAMI} KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CLIENT:SASL_PLAINTEXT \
+         KAFKA_OPTS=-Djava.security.auth.login.config=/opt/bitnami/kafka/config/kafka_jaas.conf"
+    );
+    let error = from_variables(&variables).expect_err("the file is the only source of users");
+    assert!(error.to_string().contains("kafka_jaas.conf"), "{error}");
+    let named = from_variables(&format!(
+        "{variables} KAFKA_CLIENT_USERS=alice KAFKA_CLIENT_PASSWORDS=a1"
+    ))
+    .expect("valid");
+    assert!(
+        named.secrets["listener.name.client.plain.sasl.jaas.config"]
+            .expose()
+            .contains("user_alice")
+    );
+}
+
+#[test]
+fn bitnami_s_certificates_are_found() {
+    let variables = format!(
+        "{BITNAMI} KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CLIENT:SSL KAFKA_CERTIFICATE_PASSWORD=pw"
+    );
+    let error = from_variables(&variables).expect_err("nothing is mounted");
+    assert!(error.to_string().contains("kafka.keystore.jks"), "{error}");
+    let set_up = SetUp::with_files(&[
+        ("opt/bitnami/kafka/config/certs/kafka.keystore.jks", ""),
+        ("bitnami/kafka/config/certs/kafka.truststore.jks", ""),
+        ("bitnami/kafka/config/certs/kafka.keystore.key", "KEY"),
+        ("bitnami/kafka/config/certs/kafka.keystore.pem", "CHAIN"),
+    ]);
+    let jks = set_up.load(&variables).expect("valid");
+    assert_eq!(jks.values["ssl.client.auth"], "required");
+    assert_eq!(
+        jks.values["ssl.truststore.location"],
+        "/bitnami/kafka/config/certs/kafka.truststore.jks"
+    );
+    assert_eq!(jks.secrets["ssl.keystore.password"].expose(), "pw");
+    let pem = set_up
+        .load(&format!(
+            "{variables} KAFKA_TLS_TYPE=pem KAFKA_TLS_CLIENT_AUTH=none"
+        ))
+        .expect("valid");
+    assert_eq!(pem.values["ssl.client.auth"], "none");
+    assert_eq!(pem.secrets["ssl.keystore.certificate.chain"].expose(), "CHAIN");
+}

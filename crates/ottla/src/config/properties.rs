@@ -1,0 +1,89 @@
+//! A node's validated keys, and what was found out while reading them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use security::Secret;
+
+/// Validated keys and values.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Properties {
+    /// The trimmed values, with secrets redacted.
+    pub(crate) values: BTreeMap<String, String>,
+    /// Passwords and keys, which are passed only to the code that needs them.
+    pub(crate) secrets: BTreeMap<String, Secret>,
+    pub(crate) sources: Sources,
+    /// The keys whose values came from a config provider, and so may be secret.
+    pub(crate) provided: BTreeSet<String>,
+    /// Keys of Kafka's that have no effect here.
+    pub(crate) without_effect: Vec<String>,
+    /// `OTTLA_` environment variables that match no key.
+    pub(crate) strange_variables: Vec<String>,
+    /// Keys of other software, and `KAFKA_` variables that match no key.
+    pub(crate) ignored: Vec<Ignored>,
+    /// What the operator should know about how the keys were interpreted.
+    pub(crate) notices: Vec<String>,
+    /// Present if the node formats an empty directory by itself.
+    pub(crate) auto_format: Option<AutoFormat>,
+}
+
+impl Properties {
+    /// Whether a key is among those without effect, which may be followed by a reason.
+    pub(crate) fn has_no_effect(&self, key: &str) -> bool {
+        self.without_effect
+            .iter()
+            .any(|entry| entry.split(' ').next() == Some(key))
+    }
+}
+
+/// A key or variable that is ignored.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+pub(crate) struct Ignored {
+    pub(crate) name: String,
+    pub(crate) reason: String,
+}
+
+impl Ignored {
+    pub(crate) fn new(name: &str, reason: impl Into<String>) -> Self {
+        Self {
+            name: name.to_owned(),
+            reason: reason.into(),
+        }
+    }
+}
+
+/// The arguments with which a node formats itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct AutoFormat {
+    pub(crate) cluster_id: Option<String>,
+    /// Whether the node is a cluster by itself, so that no other node needs to know its cluster id.
+    pub(crate) is_single_node: bool,
+    pub(crate) initial_controllers: Option<String>,
+    pub(crate) no_initial_controllers: bool,
+    pub(crate) users: Vec<InitialUser>,
+}
+
+/// A SCRAM user of a new cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct InitialUser {
+    pub(crate) mechanism: String,
+    pub(crate) name: String,
+    pub(crate) password: Secret,
+}
+
+/// Where each key was set. Lookups ignore case and separators, because listeners' keys are respelled.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Sources(BTreeMap<String, String>);
+
+impl Sources {
+    fn normalized(key: &str) -> String {
+        key.replace(['_', '-'], ".").to_ascii_lowercase()
+    }
+
+    pub(super) fn insert(&mut self, key: &str, source: &str) {
+        self.0.insert(Self::normalized(key), source.to_owned());
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(&Self::normalized(key)).map(String::as_str)
+    }
+}

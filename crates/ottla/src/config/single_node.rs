@@ -1,0 +1,145 @@
+//! Completes a configuration without `process.roles` to one combined node: a ZooKeeper-mode file for a single broker, or a
+//! container without variables.
+
+use anyhow::{Context, ensure};
+
+use super::{draft::Draft, listeners::parse_list};
+
+const SOURCE: &str = "single-node default";
+
+/// The offset of the added controller's port from the first client port, as in `ottla dev`.
+const CONTROLLER_PORT_DISTANCE: u16 = 10_100;
+
+/// Keys that must be 1 for a single broker to work.
+const REPLICA_COUNTS: [&str; 3] = [
+    "default.replication.factor",
+    "offsets.topic.replication.factor",
+    "min.insync.replicas",
+];
+
+/// Whether the configuration has neither roles nor a quorum.
+pub(super) fn has_no_cluster(draft: &Draft) -> bool {
+    !draft.values.contains_key("process.roles") && !has_quorum(draft)
+}
+
+pub(super) fn has_quorum(draft: &Draft) -> bool {
+    draft.has("controller.quorum.voters") || draft.has("controller.quorum.bootstrap.servers")
+}
+
+/// Translates the keys that Kafka 2 and older had in place of `listeners` and `advertised.listeners`.
+pub(super) fn translate_host_and_port(draft: &mut Draft) {
+    let mut take = |key: &str| draft.values.remove(key).filter(|value| !value.is_empty());
+    let (host, port) = (take("host.name"), take("port"));
+    let (advertised_host, advertised_port) = (take("advertised.host.name"), take("advertised.port"));
+    let is_plain = !draft.has("listeners") || draft.listener_names() == ["PLAINTEXT"];
+    let own_port = port.as_deref().unwrap_or("9092");
+    if is_plain
+        && (advertised_host.is_some() || advertised_port.is_some())
+        && !draft.has("advertised.listeners")
+    {
+        let name = advertised_host
+            .as_ref()
+            .or(host.as_ref())
+            .map_or("", String::as_str);
+        let address = format!(
+            "PLAINTEXT://{name}:{}",
+            advertised_port.as_deref().unwrap_or(own_port)
+        );
+        draft.set(
+            "advertised.listeners",
+            &address,
+            "advertised.host.name and advertised.port",
+        );
+    } else if host.is_none() && port.is_none() {
+        return;
+    }
+    let address = format!("PLAINTEXT://{}:{own_port}", host.unwrap_or_default());
+    draft.set_default("listeners", &address, "host.name and port");
+}
+
+/// Makes the node a broker and the only controller.
+pub(super) fn complete(draft: &mut Draft) -> anyhow::Result<()> {
+    let is_zookeeper_mode = draft.has("zookeeper.connect");
+    for key in REPLICA_COUNTS {
+        // Each broker of a larger cluster would otherwise become a separate cluster.
+        let count = draft
+            .get(key)
+            .and_then(|value| value.parse::<i32>().ok())
+            .unwrap_or(1);
+        ensure!(
+            count <= 1,
+            "{key}={count} needs several brokers, but a configuration without process.roles runs as a single node. Set \
+             process.roles, node.id and controller.quorum.voters on every node (docs/coming-from-kafka.md), or set {key}=1"
+        );
+    }
+    draft.set("process.roles", "broker,controller", SOURCE);
+    draft.set_default("node.id", "1", SOURCE);
+    draft.set_default("listeners", "PLAINTEXT://:9092", SOURCE);
+    set_internal_topic_defaults(draft);
+    let address = add_controller(draft)?;
+    draft.notices.push(if is_zookeeper_mode {
+        format!(
+            "this is a ZooKeeper-mode configuration, and Ottla does not use ZooKeeper: it runs as a cluster of one node, \
+             with its own controller on {address}. Topics, users and ACLs in ZooKeeper are not read, and other brokers \
+             with the same zookeeper.connect do not join it"
+        )
+    } else {
+        format!("process.roles is not set: running as a cluster of one node, with its controller on {address}")
+    });
+    Ok(())
+}
+
+/// Sets what Kafka's sample files set for a single broker.
+pub(super) fn set_internal_topic_defaults(draft: &mut Draft) {
+    for key in [
+        "offsets.topic.replication.factor",
+        "transaction.state.log.replication.factor",
+        "transaction.state.log.min.isr",
+    ] {
+        draft.set_default(key, "1", SOURCE);
+    }
+}
+
+/// Makes this node the only voter, on a new loopback listener unless it has a controller listener. Returns its address.
+pub(super) fn add_controller(draft: &mut Draft) -> anyhow::Result<String> {
+    let text = draft.get("listeners").unwrap_or_default().to_owned();
+    let listeners = parse_list("listeners", &text)?;
+    let names = draft.controller_listener_names();
+    let own = listeners.iter().find(|listener| names.contains(&listener.name));
+    let address = match own.filter(|_| draft.has("controller.listener.names")) {
+        Some(listener) if matches!(listener.address.host.as_str(), "" | "0.0.0.0" | "::") => {
+            format!("localhost:{}", listener.address.port)
+        }
+        Some(listener) => listener.address.to_string(),
+        None => {
+            let first = listeners.first().context("listeners is empty")?.address.port;
+            let start = first
+                .checked_add(CONTROLLER_PORT_DISTANCE)
+                .unwrap_or_else(|| first - CONTROLLER_PORT_DISTANCE);
+            let is_free = |port: &u16| listeners.iter().all(|listener| listener.address.port != *port);
+            let port = (start..=u16::MAX)
+                .find(is_free)
+                .context("listeners leaves no port for a controller")?;
+            // In ZooKeeper mode, CONTROLLER is a usual name for `control.plane.listener.name`.
+            let name = if own.is_some() {
+                "OTTLA_CONTROLLER"
+            } else {
+                "CONTROLLER"
+            };
+            let map_key = "listener.security.protocol.map";
+            let mut map = draft.list(map_key);
+            map.retain(|entry| !entry.to_ascii_uppercase().starts_with(&format!("{name}:")));
+            let entry = format!("{name}:PLAINTEXT");
+            map.push(&entry);
+            let map = map.join(",");
+            draft.values.insert(map_key.to_owned(), map);
+            let listeners = format!("{text},{name}://127.0.0.1:{port}");
+            draft.values.insert("listeners".to_owned(), listeners);
+            draft.set("controller.listener.names", name, SOURCE);
+            format!("127.0.0.1:{port}")
+        }
+    };
+    let voters = format!("{}@{address}", draft.get("node.id").unwrap_or("1"));
+    draft.set("controller.quorum.voters", &voters, SOURCE);
+    Ok(address)
+}

@@ -1,0 +1,154 @@
+//! Tells keys of other software, which are ignored with a warning, from misspelt Kafka keys.
+
+use metadata::configs::{IGNORED_CONFIGS, KNOWN_BUT_ABSENT, NODE_CONFIGS, TOPIC_CONFIGS};
+
+/// Prefixes of vendors' and plugins' keys that begin like, or resemble, one of Kafka's.
+const VENDOR_PREFIXES: [&str; 12] = [
+    "client.quota.callback.",
+    "confluent.",
+    "kafka.",
+    "log4j.",
+    "log4j2.",
+    "metric.reporter.",
+    "metrics.context.",
+    "metrics.jmx.",
+    "metrics.reporter.",
+    "remote.log.metadata.",
+    "remote.log.storage.",
+    "strimzi.",
+];
+
+/// Keys of clients and of old Kafka releases that brokers' files often contain. Kafka ignores them too.
+const NOT_BROKER_KEYS: [&str; 31] = [
+    "acks",
+    "advertised.host.name",
+    "advertised.port",
+    "auto.offset.reset",
+    "batch.size",
+    "bootstrap.servers",
+    "buffer.memory",
+    "client.id",
+    "cluster.id",
+    "controller.message.queue.size",
+    "dual.commit.enabled",
+    "enable.auto.commit",
+    "enable.idempotence",
+    "fetch.message.max.bytes",
+    "group.id",
+    "group.share.enable",
+    "host.name",
+    "linger.ms",
+    "log.cleanup.interval.mins",
+    "max.partition.fetch.bytes",
+    "max.poll.interval.ms",
+    "max.request.size",
+    "offsets.storage",
+    "port",
+    "quota.consumer.default",
+    "quota.producer.default",
+    "replica.lag.max.messages",
+    "sasl.mechanism",
+    "security.protocol",
+    "session.timeout.ms",
+    "unstable.metadata.versions.enable",
+];
+
+/// Prefixes of keys that protect the cluster or place its data. Ignoring a misspelt one is dangerous.
+const CRITICAL_PREFIXES: [&str; 9] = [
+    "allow.everyone.",
+    "authorizer.",
+    "listener.",
+    "log.dir",
+    "metadata.log.dir",
+    "sasl.",
+    "security.",
+    "ssl.",
+    "super.users",
+];
+
+/// The most edits by which a misspelt key differs from the real one.
+const MAX_TYPOS: usize = 2;
+/// The longest key that is compared with the known ones.
+const MAX_KEY_BYTES: usize = 200;
+
+fn known_keys() -> impl Iterator<Item = &'static str> {
+    let defined = NODE_CONFIGS.iter().chain(IGNORED_CONFIGS).map(|def| def.name);
+    defined.chain(KNOWN_BUT_ABSENT.iter().copied())
+}
+
+/// The node key of which `key` is probably a misspelling.
+pub(super) fn misspelling_of(key: &str) -> Option<&'static str> {
+    if key.len() > MAX_KEY_BYTES {
+        return None;
+    }
+    let key = key.to_ascii_lowercase().replace(['_', '-'], ".");
+    let distances = known_keys().map(|known| (strsim::osa_distance(known, &key), known));
+    let nearest = distances.min().filter(|(distance, _)| *distance <= MAX_TYPOS);
+    nearest.map(|(_, known)| known)
+}
+
+/// Whether ignoring a misspelling of this key could leave the cluster unprotected or its data outside its volume.
+pub(super) fn is_critical(key: &str) -> bool {
+    CRITICAL_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+}
+
+/// Why a key that Ottla does not define is ignored. `None` if it looks like a mistake in one of Kafka's keys.
+pub(super) fn reason_to_ignore(key: &str) -> Option<&'static str> {
+    if NOT_BROKER_KEYS.contains(&key) {
+        return Some("a key of clients or of an old Kafka release");
+    }
+    if misspelling_of(key).is_some() {
+        return None;
+    }
+    let vendor = Some("a key of another vendor or of a plugin");
+    if VENDOR_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
+        return vendor;
+    }
+    let (namespace, _) = key.split_once('.')?;
+    let namespace = namespace.to_ascii_lowercase();
+    // A topic key in a node's file is a mistake too: its author expects it to apply.
+    let is_kafkas = known_keys()
+        .chain(TOPIC_CONFIGS.iter().map(|def| def.name))
+        .chain(["zookeeper"])
+        .filter_map(|known| known.split('.').next())
+        .any(|known| known == namespace || (known.len() > 4 && strsim::osa_distance(known, &namespace) == 1));
+    vendor.filter(|_| !is_kafkas)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_of_other_software_are_ignored() {
+        for key in [
+            "confluent.license.topic.replication.factor",
+            "log4j.logger.kafka",
+            "kafka.rest.enable",
+            "cruise.control.metrics.topic",
+            "acme.audit.enabled",
+            "client.quota.callback.static.produce",
+            "max.request.size",
+        ] {
+            assert!(reason_to_ignore(key).is_some(), "{key}");
+        }
+    }
+
+    #[test]
+    fn mistakes_in_kafka_keys_are_not_ignored() {
+        for key in [
+            "num.partition",
+            "advertized.listeners",
+            "sls.client.auth",
+            "SSL.client.auth",
+            "ssl.client.authentication",
+            "autorizer.class",
+            "log_dirs",
+            "retention.ms",
+            "ottla.anything",
+            "frobnicate",
+        ] {
+            assert_eq!(reason_to_ignore(key), None, "{key}");
+        }
+    }
+}
